@@ -8,6 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 /// The directories as one argument.
 fn argument(azs: &[PathBuf]) -> String {
@@ -178,6 +179,19 @@ fn replace_disk(db: &str, az: &Path) {
     fs::create_dir(az).unwrap();
     ok(&["repair", db, "--wait"]);
     check_family(db);
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_fork_moves_although_its_parent_keeps_opening_it_for_a_scrub() {
+    let dir = common::dir();
+    let (trial, azs) = (dir.path().join("trial"), common::make_azs(dir.path()));
+    with_fork(text(&trial));
+    let volume = Volume::open(&trial, &Options::default().scrub_period(Duration::from_secs(1))).unwrap();
+    moved(&trial, &azs);
+    volume.close().unwrap();
+    fs::remove_dir_all(&trial).unwrap();
+    check_family(&argument(&azs));
 }
 
 #[test]

@@ -228,7 +228,8 @@ impl Context {
         work: impl FnOnce(&AnyWriter) -> Result<R, CliError>,
     ) -> Result<R, CliError> {
         Volume::end_lingering(&path.0, &self.options);
-        match self.running_writer(path)? {
+        // A parent can begin to repair its fork at any time. An open ends that repair.
+        match self.running_writer(path)?.filter(|writer| !writer.is_leaving()) {
             Some(writer) => work(&self.other_writer(path, writer)),
             None => self.with_writer(path, |volume| work(&AnyWriter::Here(volume))),
         }

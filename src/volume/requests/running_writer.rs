@@ -125,6 +125,14 @@ impl RunningWriter {
         self.holder.inherited || self.announces_no_socket()
     }
 
+    /// Whether the writer has closed the volume, or will as soon as it has repaired its fork.
+    #[doc(hidden)]
+    pub fn is_leaving(&self) -> bool {
+        let locks = self.azs.iter().filter_map(|az| lock_files::highest_in(az));
+        let texts = Vec::from_iter(locks.filter(|(epoch, _)| *epoch == self.holder.epoch).map(|(_, text)| text));
+        texts.is_empty() || texts.iter().flatten().any(|text| text.address == super::let_go::FORK_REPAIR)
+    }
+
     /// Whether the writer's lock shows that it has no control socket, or one with another protocol.
     fn announces_no_socket(&self) -> bool {
         let mut locks = self.azs.iter().filter_map(|az| lock_files::highest_in(az));

@@ -8,7 +8,7 @@
 //!
 //! The layouts with two and three AZs differ only in slots 4 and 5. Between them, the old name keeps a link for each.
 
-use crate::cli_error::{CliError, at_path};
+use crate::cli_error::{CliError, SecondTry, at_path};
 use crate::commands::{family, repair, settings};
 use crate::context::AnyWriter;
 use crate::context::{Context, warn};
@@ -233,7 +233,7 @@ fn mark_unfinished(directory: &Path, is_unfinished: bool) -> Result<(), CliError
     .map_err(at_path(&mark))
 }
 
-/// Runs `work` with the name, the directories and the writer of each fork, until it fails.
+/// Runs `work` with the name, the directories and the writer of each fork, until it fails. It may be repeated.
 fn with_each_fork(
     ctx: &Context,
     path: &VolumePath,
@@ -241,7 +241,8 @@ fn with_each_fork(
 ) -> Result<(), CliError> {
     let ctx = &ctx.without_json_results();
     family::forks(&ctx.options, path)?.iter().try_for_each(|(name, fork)| {
-        let done = ctx.with_any_writer(fork, |writer| work(ctx, name, fork, writer));
+        let attempt = || ctx.with_any_writer(fork, |writer| work(ctx, name, fork, writer));
+        let done = ctx.across_writers(fork, SecondTry::MayRepeat, attempt);
         done.map_err(|e| CliError { message: format!("fork {name}: {}", e.message), ..e })
     })
 }
