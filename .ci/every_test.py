@@ -64,6 +64,9 @@ def main() -> None:
     listed = listed_tests(Path(sys.argv[1]).read_text())
     if lost := missing(written, listed):
         sys.exit("\n".join(["neither .ci/run nor .ci/long runs these tests, or one of the same name:", *lost]))
+    slow = re.findall(r"test\(=([^)]+)\)", (ROOT / ".ci/nextest.toml").read_text())
+    if unknown := set(slow) - {name.split(" ")[-1] for name in listed}:
+        sys.exit("\n".join([".ci/nextest.toml names tests that do not exist:", *sorted(unknown)]))
     if not any(name.endswith("::every_seeded_bug_fails_its_counterexample_test") for name in listed):
         sys.exit("the unit tests were built without the seeded bugs: see .ci/cfg/optimized")
     print(f"each of the {len(written)} test functions is among the {len(listed)} tests that the checks run")
