@@ -2,19 +2,16 @@
 
 use crate::base::clock;
 use crate::base::lsn::Lsn;
-use crate::base::time::{micros_of, wall_now};
 use crate::bucket::Bucket;
 use crate::config::backup::Backup;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::format::backup_note::{BackupNote, FormerBucket};
+use crate::engine::format::backup_note::BackupNote;
 use crate::engine::member::{Membership, PromotionSteps};
 use crate::engine::remote::calls::Calls;
-use crate::engine::remote::home::Home;
 use crate::engine::shipping::BackupResult;
-use crate::engine::shipping::departure::{self, Departure, FormerState};
+use crate::engine::shipping::departure;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::forks::former_writer;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::forks::scheduler::ship_family;
 use crate::engine::shipping::origin::ReportedVolume;
@@ -22,8 +19,8 @@ use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Origin, Shippe
 use crate::engine::shipping::site_reporter::{FindingsFile, SiteReporter};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files::Armed;
-use crate::engine::slot::side::{backup_files, condition_files, inventory_file};
-use crate::engine::writer::lifecycle::open::existing_backup::{check_may_leave, check_may_leave_untold};
+use crate::engine::slot::side::{backup_files, condition_files};
+use crate::engine::writer::lifecycle::open::existing_backup::check_may_leave;
 use crate::error::{ErrorKind, NO_BACKUP_OF_FORK, OpenError, RemoteError};
 use crate::health::condition::ConditionKind;
 use crate::health::stored_cause::StoredCause;
@@ -42,7 +39,7 @@ const MOVE_CHECK_EVERY: Duration = Duration::from_secs(2);
 /// The backup also looks for objects that the bucket has lost. It reports them as the condition `verify_failed` and by an
 /// event, and continues to ship.
 ///
-/// The volume's writers are notified of the backup. They keep log for it, even after this has returned, until [`stop`].
+/// The volume's writers are notified of the backup. They keep log for it, even after this has returned, until [`stop`](super::stop).
 ///
 /// # Errors
 /// An unreachable bucket is an error at the beginning and at the end. In between it is retried. [`BackupError::Unsettled`] if
@@ -157,7 +154,7 @@ fn shipped_by_writer(azs: &Azs) -> BackupError {
     RemoteError::Synchronous { bucket, why: "so its writers run the backup themselves".into() }.into()
 }
 
-fn check_asynchronous(azs: &Azs) -> BackupResult<()> {
+pub(super) fn check_asynchronous(azs: &Azs) -> BackupResult<()> {
     if VolumeDirs::root(azs).superblock().is_some_and(|own| own.commit.lease.is_some() && !own.is_standby()) {
         Err(shipped_by_writer(azs))
     } else {
@@ -188,7 +185,7 @@ pub(super) fn ship_up_to(
     let member = Membership::join(at.clone(), &options, PromotionSteps::PLAIN)?;
     let shipped = azs_of(&at, &options).and_then(|azs| {
         if let Some(last) = azs.backup.note.as_deref() {
-            check_may_leave(last, Some(backup))?;
+            check_may_leave(last, backup)?;
         }
         let note = BackupNote::of(backup, azs.backup.note.as_deref());
         let is_superseded = || member.follower.is_synchronous() && !options.sees_unshipped;
@@ -207,66 +204,4 @@ pub(super) fn ship_up_to(
     });
     member.leave()?;
     shipped
-}
-
-/// Tells the standbys that the backup has ended, and returns the buckets that have not answered. If a standby has replaced
-/// the volume, fences it instead.
-fn tell_standbys(azs: &Azs, options: &Options) -> BackupResult<Vec<FormerBucket>> {
-    let mut end = BackupNote::default();
-    azs.backup.note.iter().chain(&azs.backup.ended).for_each(|last| end.replace(last));
-    let root = VolumeDirs::root(azs);
-    let Some(own) = root.superblock().filter(|own| !own.is_standby()) else { return Ok(Vec::new()) };
-    let own_store = options.backup.as_ref().map(|backup| backup.bucket.clone());
-    let departure = Departure { geometry: own.geometry, home: Home::of(&azs.paths), next: None, own_store };
-    for (former, state) in departure.announce(&end.untold).answers(true) {
-        end.untold.retain(|other| *other != former);
-        if state == FormerState::Replaced && azs.backup.fence.is_none() {
-            let bucket = departure.open(&former)?;
-            let fence = BackupNote { is_fenced: true, written_us: micros_of(wall_now()), ..former.note() };
-            former_writer::fence_all(&root, &bucket, options)?;
-            backup_files::write(azs, &fence)?;
-            tell_writer(azs, Some(&fence))?;
-            return Err(fence.fenced().into());
-        }
-    }
-    Ok(end.untold)
-}
-
-/// Permanently disables the backup of a volume and its forks: their writers no longer keep log for it, or wait for it. The
-/// bucket keeps the backup, and its standbys refuse a promotion from now on. Returns false if there was no backup.
-///
-/// # Errors
-/// The volume's directories cannot be changed, or its running writer refuses because it ships the log itself. Or a
-/// standby has replaced the volume, which is then fenced. Or the bucket has no URL, and is not the one in `options` or
-/// does not answer; [`Backup::anew`] there stops the backup all the same.
-pub fn stop(at: impl Into<Placement>, options: &Options) -> Result<bool, BackupError> {
-    let at = at.into();
-    let azs = azs_of(&at, options)?;
-    check_asynchronous(&azs)?;
-    if let Some(last) = azs.backup.note.as_deref() {
-        check_may_leave(last, options.backup.as_ref())?;
-        tell_writer(&azs, None)?;
-    }
-    let untold = tell_standbys(&azs, options)?;
-    if let Some(last) = azs.backup.note.as_deref()
-        && untold.iter().any(|former| former.bucket == last.bucket)
-        && let Err(refusal) = check_may_leave_untold(last, options.backup.as_ref())
-    {
-        tell_writer(&azs, Some(last))?;
-        return Err(refusal.into());
-    }
-    for (_, fork) in VolumeDirs::root(&azs).forks_in_backup()? {
-        fork.named(|| {
-            let own = fork.azs(options)?;
-            if own.backup.note.is_some() || azs.backup.note.is_some() {
-                tell_writer(&own, None)?;
-            }
-            backup_files::remove_note(&own, Vec::new())?;
-            Ok(condition_files::clear(&own)?)
-        })?;
-    }
-    backup_files::remove_note(&azs, untold)?;
-    inventory_file::remove(&azs)?;
-    condition_files::clear(&azs)?;
-    Ok(azs.backup.note.is_some())
 }

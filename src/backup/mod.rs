@@ -28,6 +28,7 @@ mod archive;
 mod branches;
 mod check;
 mod commit_mode;
+mod ending;
 mod findings;
 mod forks;
 mod member_backup;
@@ -48,11 +49,12 @@ pub use crate::volume::sites::standby::{Standby, StandbyHealth};
 pub use archive::Archive;
 pub use check::{ArchiveStatus, Checked};
 pub use commit_mode::{force_asynchronous, set_commit_mode};
+pub use ending::{force_stop, stop};
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub use findings::record_difference;
 pub use findings::{record_drill, record_verify};
-pub use member_backup::{ship, stop};
+pub use member_backup::ship;
 pub use restore::Restored;
 pub use switchover::{ship_most, switch_over, switch_over_to};
 pub use token::{Authority, Grant, Limits, Rights, Token, TokenError, Usage};

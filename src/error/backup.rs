@@ -30,7 +30,7 @@ pub enum RemoteError {
     /// The volume has shipped to this bucket, and the backup is no longer there.
     #[error(
         "{bucket} held this volume's backup up to LSN {shipped}, but has none now; mount its disk or put it back, or \
-         start a new backup there with `backup run --anew` (`Backup::anew`){IF_SYNCHRONOUS}"
+         retire the standbys of that backup and start a new one with `backup run --anew` (`Backup::anew`){IF_SYNCHRONOUS}"
     )]
     Vanished { bucket: String, shipped: Lsn },
     /// The restore of a volume has not finished, and the backup is no longer in its place.

@@ -27,6 +27,9 @@ pub struct BackupHealth {
     pub gap_below: Option<Lsn>,
     /// No writer or backup is running, and the bucket could not be checked for a promoted standby.
     pub is_role_unknown: bool,
+    /// The buckets that the volume or its predecessor has left, and that have not answered since. A standby that is promoted
+    /// there fences the volume only once a backup reaches that bucket again.
+    pub former_buckets: Vec<String>,
 }
 
 /// The bucket from which a volume gets its log.

@@ -514,6 +514,7 @@ mod tests {
             not_deleted: None,
             gap_below: None,
             is_role_unknown: false,
+            former_buckets: Vec::new(),
         };
         for (loss, waited, expected) in [
             (LeaseLoss::Bucket, 0, Some("bucket_away")),

@@ -314,8 +314,10 @@ fn a_bucket_that_was_away_when_the_backup_left_is_told_by_a_later_run() {
         let (_dir, url, at) = sites();
         let (db, [second, third]) = (at("db"), ["second", "third"].map(|name| format!("file://{}", at(name))));
         while_away(&at("bucket"), || {
-            ok(&if is_stopped { vec!["backup", "stop", &db] } else { vec!["backup", "run", &db, &second, "--once"] });
+            let (stop, run) = (vec!["backup", "stop", &db, "--force"], vec!["backup", "run", &db, &second, "--once"]);
+            ok(&if is_stopped { stop } else { run });
             ok(&["backup", "run", &db, &third, "--once"]);
+            assert!(ok(&["backup", "status", &db]).contains(&format!("{url} has not answered since")));
         });
         ok(&["put", &db, "t", "k", "later"]);
         if is_promoted_first {
@@ -333,6 +335,7 @@ fn a_bucket_that_was_away_when_the_backup_left_is_told_by_a_later_run() {
             ok(&["follow", &db, "--from", &url, "--once", "--destroy"]);
         } else {
             ok(&["backup", "run", &db, &third, "--once"]);
+            assert!(!ok(&["backup", "status", &db]).contains(&url));
             refuses(&["promote", &at("far")], &["has left this bucket"]);
         }
     }
@@ -427,11 +430,33 @@ fn a_standby_is_not_promoted_after_a_program_has_stopped_the_backup() {
 }
 
 #[test]
+fn a_refused_stop_leaves_the_backup_and_its_standbys_as_they_were() {
+    let (_dir, url, at) = sites();
+    let (db, second) = (at("db"), format!("file://{}", at("second")));
+    let writer = quorate::Volume::open(&db, &Default::default()).unwrap();
+    while_away(&at("bucket"), || {
+        refuses(&["backup", "stop", &db], &[&url, "does not answer", "--force"]);
+        assert_eq!(writer.health().backup.unwrap().bucket, url);
+        ok(&["backup", "run", &db, &second, "--once"]);
+        ok(&["follow", &at("near"), "--from", &second, "--once"]);
+        refuses(&["backup", "stop", &db], &[&url, "does not answer"]);
+    });
+    assert_eq!(writer.health().backup.unwrap().former_buckets, [url]);
+    writer.close().unwrap();
+
+    let backup = quorate::backup::Backup::to(quorate::backup::Bucket::url(&second).unwrap());
+    let shipping = quorate::Volume::open(&db, &quorate::Options::default().backup(backup)).unwrap();
+    refuses(&["backup", "stop", &db, "--force"], &["ships the log itself"]);
+    shipping.close().unwrap();
+    ok(&["promote", &at("near")]);
+}
+
+#[test]
 #[cfg(feature = "sim")]
 fn a_bucket_without_a_url_is_left_only_once_its_standbys_are_told() {
     use quorate::backup::{Backup, Bucket};
     use quorate::{Options, Volume};
-    for is_gone in [false, true] {
+    for (is_gone, second) in [(false, "second name"), (true, "second name"), (false, "file:///only/a/name")] {
         let dir = common::dir();
         let [db, far, bucket] = ["db", "far", "bucket"].map(|name| dir.path().join(name));
         let store = quorate::sim::SimulatedStore::new(1);
@@ -440,26 +465,27 @@ fn a_bucket_without_a_url_is_left_only_once_its_standbys_are_told() {
         ok(&["create", text(&db)]);
         ok(&["put", text(&db), "t", "k", "shipped"]);
         Volume::open(&db, &own("first name")).unwrap().close().unwrap();
-        assert!(Volume::open(&db, &own("second name")).is_err());
+        assert!(Volume::open(&db, &own(second)).is_err());
         assert!(quorate::backup::stop(&db, &own("first name")).unwrap());
-        Volume::open(&db, &own("second name")).unwrap().close().unwrap();
+        Volume::open(&db, &own(second)).unwrap().close().unwrap();
         fs::create_dir(&far).unwrap();
         let standby = Volume::follow(&far, store.bucket(), &Options::default()).unwrap();
 
         let next = Backup::to(Bucket::directory(&bucket).unwrap());
-        let refusal = Volume::open(&db, &with(next.clone())).unwrap_err().to_string();
-        assert!(refusal.contains("\"second name\", which has no URL"), "{refusal}");
+        let refusal = Volume::open(&db, &with(next.clone().anew(true))).unwrap_err().to_string();
+        assert!(refusal.contains(&format!("{second:?}, which has no URL")), "{refusal}");
         refuses(&["backup", "run", text(&db), &format!("file://{}", text(&bucket)), "--once"], &["has no URL"]);
-        refuses(&["backup", "stop", text(&db)], &["has no URL"]);
-        let empty = with(Backup::to(Bucket::new("second name", quorate::sim::SimulatedStore::new(2))));
+        refuses(&["backup", "stop", text(&db)], &[second, "--force"]);
+        let empty = with(Backup::to(Bucket::new(second, quorate::sim::SimulatedStore::new(2))));
         let refusal = quorate::backup::stop(&db, &empty).unwrap_err().to_string();
-        assert!(refusal.contains("while its store answers"), "{refusal}");
-        if !is_gone {
-            assert!(quorate::backup::stop(&db, &own("second name")).unwrap());
+        assert!(refusal.contains("no longer has the backup"), "{refusal}");
+        if is_gone {
+            assert!(quorate::backup::force_stop(&db, &Options::default()).unwrap());
+        } else {
+            assert!(quorate::backup::stop(&db, &own(second)).unwrap());
             let refusal = standby.promote(None).unwrap_err().to_string();
             assert!(refusal.contains("has left this bucket"), "{refusal}");
         }
-        Volume::open(&db, &with(next.clone().anew(is_gone))).unwrap().close().unwrap();
         Volume::open(&db, &with(next)).unwrap().close().unwrap();
         assert_eq!(value(&[&format!("file://{}", text(&bucket))]), "shipped");
     }

@@ -52,7 +52,7 @@ class World:
             family = self.families[process.family]
             if "--late hold" in process.popen.args[-1] and family.role == "primary":
                 # Commits would wait for a backup that no longer runs.
-                self.shell.must(f"quorate backup stop {family.argument} --destroy")
+                self.shell.must(f"quorate backup stop {family.argument} --force --destroy")
                 family.peer = None
 
     def input_file(self, name):

@@ -79,6 +79,8 @@ pub(crate) enum Request {
     Backup {
         note: Option<BackupNote>,
     },
+    /// Fails if the writer would refuse to end the backup.
+    CheckBackupMayEnd,
     SetUpstream {
         url: String,
     },

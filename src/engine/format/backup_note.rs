@@ -1,6 +1,7 @@
 //! The backup note, which records a backup's progress. It is stored in a file in each AZ, and sent to a running writer.
 
 use crate::base::lsn::Lsn;
+use crate::bucket::Bucket;
 use crate::config::backup::{Backup, Late};
 use crate::error::{RemoteError, Undecodable};
 use crate::health::stored_cause::StoredCause;
@@ -31,6 +32,8 @@ pub struct BackupNote {
     pub gap_below: Lsn,
     /// A number below 2^63 that the bucket also has, by which it knows the volume in new directories. 0 if there is none.
     pub token: u64,
+    /// True if `bucket` looks like a URL, but names a store that a program has built itself.
+    pub is_own_store: bool,
     pub rpo: Duration,
     pub hold: u64,
     pub late: Late,
@@ -65,8 +68,8 @@ pub struct FormerBucket {
 impl FormerBucket {
     /// The contents of a bucket must not make this machine log in to a stranger's.
     #[cfg(feature = "backup")]
-    pub fn open(&self) -> Result<crate::bucket::Bucket, RemoteError> {
-        crate::bucket::Bucket::from_url(&self.bucket, self.is_inherited)
+    pub fn open(&self) -> Result<Bucket, RemoteError> {
+        Bucket::from_url(&self.bucket, self.is_inherited)
     }
 
     /// The note of the backup there.
@@ -97,6 +100,7 @@ impl BackupNote {
     pub fn of(backup: &Backup, last: Option<&BackupNote>) -> BackupNote {
         let bucket = backup.bucket.name().to_string();
         let mut next = last.filter(|last| last.bucket == bucket).cloned().unwrap_or_default();
+        next.is_own_store = Bucket::is_url(&bucket) && backup.bucket.own_url().is_empty();
         next.bucket = bucket;
         last.into_iter().for_each(|last| next.replace(last));
         let rpo = backup.rpo;
@@ -150,11 +154,13 @@ impl BackupNote {
         let flags = [self.late == Late::Hold, self.is_paused, self.is_fenced, self.wants_checkpoint].map(u64::from);
         let rpo = self.rpo.as_millis() as u64;
         let numbers = [self.term, self.position.0, self.shipped.0, rpo, self.hold, self.written_us, self.proved];
-        let optional = [self.acknowledged.0, self.is_away.into(), self.gap_below.0, self.token];
+        let optional =
+            [self.acknowledged.0, self.is_away.into(), self.gap_below.0, self.token, self.is_own_store.into()];
         let optional = match optional {
-            [0, 0, 0, 0] => &optional[..0],
-            [_, _, 0, 0] => &optional[..2],
-            [.., 0] => &optional[..3],
+            [0, 0, 0, 0, 0] => &optional[..0],
+            [_, _, 0, 0, 0] => &optional[..2],
+            [.., 0, 0] => &optional[..3],
+            [.., 0] => &optional[..4],
             _ => &optional[..],
         };
         let numbers: Vec<String> = numbers.iter().chain(&flags).chain(optional).map(u64::to_string).collect();
@@ -189,6 +195,7 @@ impl BackupNote {
             is_away: away == 1,
             gap_below: rest.get(2).copied().map_or(Lsn::NONE, Lsn),
             token: rest.get(3).map_or(0, |token| token & (u64::MAX >> 1)),
+            is_own_store: rest.get(4) == Some(&1),
             rpo: Duration::from_millis(rpo).min(crate::base::time::NEVER),
             hold,
             late: if late == 1 { Late::Hold } else { Late::Tell },
@@ -257,9 +264,9 @@ mod tests {
 
     #[test]
     fn the_name_of_any_bucket_fits_into_a_note() {
-        for name in ["two\nlines".to_string(), "€".repeat(FILE_BYTES)] {
+        for name in ["two\nlines".to_string(), "s3://two\nlines".to_string(), "€".repeat(FILE_BYTES)] {
             assert!(BackupNote { bucket: name.clone(), ..BackupNote::default() }.to_file().is_err());
-            let bucket = crate::bucket::Bucket::stream(&name, "", || std::fs::File::open("/dev/null"));
+            let bucket = Bucket::stream(&name, "", || std::fs::File::open("/dev/null"));
             let note = BackupNote::of(&Backup::to(bucket), None);
             assert_eq!(BackupNote::of_file(&note.to_file().unwrap()), Some(note));
         }

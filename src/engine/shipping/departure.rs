@@ -23,8 +23,8 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// The longest wait for the former buckets.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// The longest wait for former buckets that are tried again later.
+pub const ANSWER_MAX: Duration = Duration::from_secs(3);
 /// The pauses between the tries of a former bucket.
 const RETRIES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
@@ -68,14 +68,14 @@ impl FormerRequests {
 }
 
 impl Departure {
-    /// Tells the standbys of the `former` buckets.
-    pub fn announce(&self, former: &[FormerBucket]) -> FormerRequests {
-        self.ask(former, Departure::tell)
+    /// Tells the standbys of the `former` buckets. The first tries are awaited for at most `timeout`.
+    pub fn announce(&self, former: &[FormerBucket], timeout: Duration) -> FormerRequests {
+        self.ask(former, timeout, Departure::tell)
     }
 
     /// The first of the `former` buckets that shows at once that a standby has replaced the volume. Changes no bucket.
     pub fn replaced_in(&self, former: &[FormerBucket]) -> Option<FormerBucket> {
-        let answers = self.ask(former, |own, calls, term| Ok(own.state(calls, term)?.0)).answers(true);
+        let answers = self.ask(former, ANSWER_MAX, |own, calls, term| Ok(own.state(calls, term)?.0)).answers(true);
         answers.into_iter().find(|(_, state)| *state == FormerState::Replaced).map(|(former, _)| former)
     }
 
@@ -86,6 +86,7 @@ impl Departure {
     fn ask(
         &self,
         former: &[FormerBucket],
+        timeout: Duration,
         request: fn(&Departure, &Calls, u64) -> BackupResult<FormerState>,
     ) -> FormerRequests {
         let ((reply, answers), (trying, tried)) = (crossbeam_channel::unbounded(), crossbeam_channel::bounded(0));
@@ -110,7 +111,7 @@ impl Departure {
             // A bucket without an answer stays in the note, whatever the cause, and the next shipper tries it again.
             drop(start_thread("quorate-leave", 1 << 20, Duration::ZERO, work));
         }
-        FormerRequests { answers, tried, deadline: clock::now() + ANSWER_MAX, _stop }
+        FormerRequests { answers, tried, deadline: clock::now() + timeout, _stop }
     }
 
     /// The state of a bucket in which the volume has last owned `term`, once it is told, and its newest lineage.

@@ -169,13 +169,16 @@ impl ReportedSite for ReportedVolume {
 /// Sends a backup note to the running writer, or `None` to end the backup. Returns the end of the writer's commits, or
 /// `None` if the volume has no writer.
 pub fn tell_writer(azs: &Azs, note: Option<&BackupNote>) -> Result<Option<Lsn>, OpenError> {
+    ask_writer(azs, &Request::Backup { note: note.cloned() })
+}
+
+/// Sends a request about the backup to the running writer. Returns `None` if the volume has no writer.
+pub fn ask_writer<R: serde::de::DeserializeOwned>(azs: &Azs, request: &Request) -> Result<Option<R>, OpenError> {
     let Some(holder) = lock_files::holder(azs).0 else { return Ok(None) };
-    let request = Request::Backup { note: note.cloned() };
-    let mut answers =
-        azs.present().into_iter().flatten().map(|az| control::ask(az, holder.epoch, &request, ANSWER_MAX));
+    let mut answers = azs.present().into_iter().flatten().map(|az| control::ask(az, holder.epoch, request, ANSWER_MAX));
     let unanswered = || Err(Reason::new(ErrorKind::Unavailable, "it does not accept requests"));
     match answers.find_map(Result::ok).unwrap_or_else(unanswered) {
-        Ok(vdl) => Ok(Some(vdl)),
+        Ok(reply) => Ok(Some(reply)),
         Err(Reason { kind, message, .. }) => {
             Err(OpenError::of_kind(kind, format!("{holder} is the volume's writer, but cannot be notified: {message}")))
         }

@@ -52,5 +52,6 @@ pub fn health(note: &BackupNote, lag: Duration, kept: &[EpochEntry], durable: Ls
         not_deleted,
         gap_below: Some(note.gap_below).filter(|lsn| !lsn.is_none()),
         is_role_unknown: false,
+        former_buckets: note.untold.iter().map(|former| former.bucket.clone()).collect(),
     }
 }

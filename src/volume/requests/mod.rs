@@ -60,6 +60,7 @@ fn perform(volume: Volume, request: Request) -> Answer {
         Request::StopServer { hold } => answer(stop_server::perform(&volume, hold)?),
         Request::Drill { time, slots } => answer(volume.drill(&slots, time)?),
         Request::Backup { note } => answer(take_note(&volume, note)?),
+        Request::CheckBackupMayEnd => answer(check_no_shipper(&volume)?),
         #[cfg(feature = "backup")]
         Request::SetUpstream { url } => answer(volume.set_upstream(crate::bucket::Bucket::url(&url)?)?),
         #[cfg(feature = "backup")]
@@ -166,13 +167,20 @@ fn rekey(volume: &Volume, message: &[u8]) -> Result<(), Reason> {
 fn take_note(volume: &Volume, note: Option<BackupNote>) -> Result<Lsn, Reason> {
     let w = &volume.handle.writer;
     let is_other = |note: &BackupNote| w.backup.note().is_some_and(|own| own.bucket != note.bucket);
-    if w.backup.has_shipper() && note.as_ref().is_none_or(|note| is_other(note) && !note.is_fenced) {
-        return Err(Reason::new(ErrorKind::Invalid, "it ships the log itself; open it without `Options::backup`"));
+    if note.as_ref().is_none_or(|note| is_other(note) && !note.is_fenced) {
+        check_no_shipper(volume)?;
     }
     if w.backup.mode().lease().is_none() || note.as_ref().is_some_and(|note| note.is_fenced) {
         w.backup.set(note);
     }
     Ok(w.tickets.vdl())
+}
+
+fn check_no_shipper(volume: &Volume) -> Result<(), Reason> {
+    if volume.handle.writer.backup.has_shipper() {
+        return Err(Reason::new(ErrorKind::Invalid, "it ships the log itself; open it without `Options::backup`"));
+    }
+    Ok(())
 }
 
 fn wait_cold(volume: &Volume, timeout: Duration, to: Lsn) -> Result<ColdProgress, Reason> {

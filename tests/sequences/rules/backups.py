@@ -92,7 +92,7 @@ def backup_check(call):
     call.run(call.path)
 
 
-@rule("backup stop", on="root", suits=has_backup)
+@rule("backup stop", flags={"--force": ""}, on="root", suits=has_backup)
 def backup_stop(call):
     backups = call.world.running("backup", family=call.step.family)
     call.needs_no_key()

@@ -70,11 +70,14 @@ pub enum BackupCommand {
     Archive(archive::ArchiveCommand),
     /// Stop backing up a volume; the bucket keeps the backup
     ///
-    /// The volume no longer retains log for the backup.
+    /// The volume no longer retains log for the backup, and its standbys refuse a promotion. The bucket must answer.
     #[command(after_help = examples(&["quorate backup stop db"]))]
     Stop {
         #[arg(help = VOLUME)]
         volume: VolumePath,
+        /// Stop although a bucket is gone. A promotion of its standbys will not fence this volume, so retire them
+        #[arg(long)]
+        force: bool,
     },
     /// Serve a bucket on standard input and output
     ///
@@ -132,7 +135,7 @@ pub fn run(ctx: &Context, command: BucketCommand) -> Result<(), CliError> {
     match command {
         BucketCommand::Backup { what: BackupCommand::Run(arguments) } => ship(ctx, &arguments),
         BucketCommand::Backup { what: BackupCommand::Archive(command) } => archive::run(ctx, &command),
-        BucketCommand::Backup { what: BackupCommand::Stop { volume } } => {
+        BucketCommand::Backup { what: BackupCommand::Stop { volume, force } } => {
             // A volume that is not there gets the usual error.
             ctx.open_reader(&volume)?;
             // Without --destroy the protection has refused settings that cannot be read. `serve` does not start with them.
@@ -144,7 +147,8 @@ pub fn run(ctx: &Context, command: BucketCommand) -> Result<(), CliError> {
                     name.display()
                 )));
             }
-            let had = backup::stop(volume.0, &ctx.options)?;
+            let stop = if force { backup::force_stop } else { backup::stop };
+            let had = stop(volume.0, &ctx.options)?;
             ctx.print(json!({ "stopped": had }), if had { "stopped the backup" } else { "the volume has no backup" })
         }
         BucketCommand::Backup { what: BackupCommand::Serve { url } } => {
@@ -356,20 +360,22 @@ pub fn no_backup(volume: &VolumePath) -> CliError {
     CliError::new(format!("{}: the volume has no backup; specify a bucket", volume.to_argument().display()))
 }
 
-/// The line of `quorate info`.
+/// The volume's own line in `quorate backup status`.
 pub fn line(backup: &BackupHealth) -> String {
     let [lag, rpo] = [backup.lag, backup.rpo].map(render::duration);
     let (bucket, left) = (&backup.bucket, render::bytes(backup.bytes_left));
     let not_deleted = backup.not_deleted.as_ref().map(|why| format!("old objects cannot be deleted: {why}"));
     let problem = backup.trouble.clone().or(not_deleted).map(|problem| format!("; {problem}")).unwrap_or_default();
-    format!("{bucket} has LSN {}; lag {lag} (objective {rpo}), {left} to ship{problem}", backup.shipped)
+    let untold = |former| format!("; {former} has not answered since the backup left it, so promote no standby there");
+    let untold: String = backup.former_buckets.iter().map(untold).collect();
+    format!("{bucket} has LSN {}; lag {lag} (objective {rpo}), {left} to ship{problem}{untold}", backup.shipped)
 }
 
 pub fn facts(backup: &BackupHealth) -> Value {
     json!({
         "bucket": backup.bucket, "lag": backup.lag.as_secs_f64(), "rpo": backup.rpo.as_secs_f64(),
         "shipped": backup.shipped.0, "bytes_left": backup.bytes_left, "proved": backup.proved.map(render::rfc3339),
-        "trouble": backup.trouble, "not_deleted": backup.not_deleted,
+        "trouble": backup.trouble, "not_deleted": backup.not_deleted, "former_buckets": backup.former_buckets,
     })
 }
 

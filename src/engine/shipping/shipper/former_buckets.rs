@@ -15,7 +15,8 @@ impl Shipper<'_> {
     }
 
     pub(super) fn announce_departure(&mut self) {
-        self.former_requests = (!self.note.untold.is_empty()).then(|| self.departure().announce(&self.note.untold));
+        let announce = || self.departure().announce(&self.note.untold, departure::ANSWER_MAX);
+        self.former_requests = (!self.note.untold.is_empty()).then(announce);
     }
 
     /// Forgets the former buckets that were told. Fails if a standby has replaced the volume in one of them.
@@ -24,9 +25,8 @@ impl Shipper<'_> {
             if state == FormerState::Replaced {
                 return Err(self.replaced_in(former));
             }
-            // The former bucket may be the present one under another name. The report of this site clears the mark too, so
-            // a failure only delays that.
-            drop(departure::come_back(&self.calls.0));
+            // The former bucket may be the present one under another name. After a failure it is told again, which leads back here.
+            departure::come_back(&self.calls.0).inspect_err(|_| self.announce_departure())?;
             self.note.untold.retain(|other| other.bucket != former.bucket);
             self.send_note();
         }

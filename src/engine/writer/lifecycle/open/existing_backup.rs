@@ -35,21 +35,16 @@ pub(crate) fn check_none(backup: Option<&Backup>, own_log: Option<Uuid>) -> Resu
     }
 }
 
-/// Fails if the volume's bucket has no URL and is not the `given` one. Its standbys would never learn that the volume has
-/// left, so one of them could be promoted beside it.
-pub(crate) fn check_may_leave(last: &BackupNote, given: Option<&Backup>) -> Result<(), OpenError> {
-    let is_same = given.is_some_and(|given| given.bucket.name() == last.bucket);
-    if is_same { Ok(()) } else { check_may_leave_untold(last, given) }
-}
-
-/// Fails if no later backup could tell the standbys of the volume's bucket, unless the caller gives that bucket up.
-pub(crate) fn check_may_leave_untold(last: &BackupNote, given: Option<&Backup>) -> Result<(), OpenError> {
-    if Bucket::is_url(&last.bucket) || last.term == 0 || last.is_fenced || given.is_some_and(|given| given.anew) {
+/// Fails if the volume's bucket has no URL and is not the `given` one. No process could open it to tell its standbys that the
+/// volume has left, so one of them could be promoted beside it.
+pub(crate) fn check_may_leave(last: &BackupNote, given: &Backup) -> Result<(), OpenError> {
+    let has_url = Bucket::is_url(&last.bucket) && !last.is_own_store;
+    if has_url || given.bucket.name() == last.bucket || last.term == 0 || last.is_fenced {
         return Ok(());
     }
     let why = format!(
-        "the volume's backup is \"{}\", which has no URL, and its standbys have not been told that the volume leaves it: call \
-         `backup::stop` with that backup in the options, while its store answers. If it is gone, set `Backup::anew`",
+        "the volume's backup is \"{}\", which has no URL, and its standbys have not been told that the volume leaves it: first \
+         call `backup::stop` with that backup in the options, or `backup::force_stop` if its store is gone",
         last.bucket
     );
     Err(OpenError::of_kind(ErrorKind::Invalid, why))
@@ -81,7 +76,7 @@ impl OpenVolume {
         let writer = &self.writer;
         let Some(backup) = &writer.options.backup else { return Ok(()) };
         if let Some(last) = self.azs().and_then(|azs| azs.backup.note.as_deref()) {
-            return check_may_leave(last, Some(backup));
+            return check_may_leave(last, backup);
         }
         // Treat an unreadable page 0 as empty, because the read error does not prove that the volume has data.
         let has_root = || writer.read_newest(PageId::ROOT).is_ok_and(|root| root.iter().any(|byte| *byte != 0));
