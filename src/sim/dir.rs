@@ -358,7 +358,8 @@ impl WriterDisk for SimDisk {
     fn write(&mut self, write: LogWrite) {
         let (name, offset) = FileName::segment_of(write.from, self.pg_size);
         let len = (write.to - write.from) as usize;
-        let bytes = WrittenBytes::Frame { frame: write.frame, from: write.from, len };
+        let address = write.frame.pointer(write.from).expose_provenance();
+        let bytes = WrittenBytes::Frame { _held: write.frame, address, from: write.from, len };
         let mut w = self.world.lock();
         if w.atlas.is_beyond() {
             bytes.with(|b| w.remember_groups(self.process, write.from, b, self.seed, self.pg_size));

@@ -427,9 +427,12 @@ impl SimFile {
     }
 
     /// The offsets of blocks whose flush failed.
-    #[cfg(test)]
     pub fn doomed(&self) -> Vec<u64> {
         self.doomed.iter().map(|index| index * BLOCK as u64).collect()
+    }
+
+    pub fn overwrite_with_garbage(&mut self, blocks: Vec<u64>) {
+        blocks.into_iter().for_each(|at| self.land(at, &[0xA5; BLOCK], true, |_| true));
     }
 
     pub fn allocate(&mut self, to: u64) {

@@ -1,4 +1,4 @@
-//! [`Testbed`]: six slots under the control of a script, for the counterexample tests. Openers and writers run the real
+//! [`Testbed`]: the simulated disks under the control of a script, for the counterexample tests. Openers and writers run the real
 //! code. A write lands only when the script says so, and an opener dies at the call that the script names. Nothing is
 //! random.
 //!
@@ -12,15 +12,14 @@ mod writer;
 
 pub use writer::ScriptedWriter;
 
-use crate::base::locks::Mutex;
-use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
+use crate::base::locks::{Mutex, MutexGuard};
+use crate::base::lsn::{Lsn, PageId, Slot, SlotSet, format};
 use crate::config::options::Options;
 use crate::engine::disk::{Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::{self, Durability, Geometry, Superblock};
-use crate::engine::log::ring::Frame;
 use crate::engine::page::cache::Pages;
 use crate::engine::page::log_reader::LogReader;
 use crate::engine::page::views::Reads;
@@ -32,24 +31,22 @@ use crate::engine::quorum::vote::Join;
 use crate::engine::reader;
 use crate::engine::recovery::open::{self, Opened, Recovered};
 use crate::engine::recovery::redo::redo_map;
-use crate::engine::slot::earlier_writes::EarlierWriters;
-use crate::engine::slot::job::Job;
 use crate::engine::slot::superblock_io;
 use crate::engine::slot::writer_disk::Completion;
 use crate::engine::writer::Writer;
-use crate::engine::writer::clock::VolumeClock;
 use crate::engine::writer::lifecycle::build::build;
 use crate::error::{OpenError, ReadError};
-use crate::sim::file::{BLOCK, SimFile, block_hash};
+use crate::sim::dir::{SimDir, SimDisk};
+use crate::sim::file::{BLOCK, block_hash};
 use crate::sim::fragments::StripeBlocks;
 use crate::sim::model::{Model, ModelMtr, PageImages};
-use crate::sim::run::EPOCHS_TOLD;
 pub use crate::sim::run::Passed;
-use crate::sim::scenario::disk::{TestbedClock, TestbedDir, TestbedDisk, TestbedFleet};
-use crate::sim::world::newest_superblock;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use crate::sim::run::{EPOCHS_TOLD, SimClock, SimEarlier};
+use crate::sim::scenario::disk::{HookedDir, ScriptedDisk, TestbedFleet};
+use crate::sim::world::{Disks, Files, InFlight, SlotCondition, World, newest_superblock};
+use std::collections::{BTreeSet, HashMap};
 use std::io;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 pub const PAGE: usize = 4096;
@@ -117,49 +114,14 @@ pub enum CallFate {
 
 pub type Hook = Box<dyn FnMut(Call) -> CallFate + Send>;
 
-/// A write that has not landed.
-struct WriteInFlight {
-    process: usize,
-    slot: Slot,
-    name: FileName,
-    offset: u64,
-    bytes: Content,
-    /// The process that made it will get a completion.
-    reports: bool,
-    /// The write does not land before somebody waits for it.
-    hung: bool,
-    /// Until then it has not reached its file, so nobody who waits for the file's I/O waits for it.
-    on_its_way_until: Duration,
-}
+/// The time until which a hung write hangs. It lands only if somebody waits for its file.
+const HUNG: Duration = Duration::MAX;
 
-enum Content {
-    /// Read from the log's ring when the write lands, as a device would. A frame that was reused under the write would
-    /// show.
-    Frame {
-        _held: Arc<Frame>,
-        address: usize,
-        len: usize,
-    },
-    Own(Vec<u8>),
-}
-
-impl Content {
-    fn get(&self) -> &[u8] {
-        match self {
-            Content::Own(bytes) => bytes,
-            // SAFETY: the range was published before it was handed out, and the frame, whose memory it is, is held.
-            #[allow(unsafe_code)]
-            Content::Frame { address, len, .. } => unsafe { std::slice::from_raw_parts(*address as *const u8, *len) },
-        }
-    }
-}
-
-/// The completions and jobs of one process, and how its fence checks are answered.
-struct ProcessIo {
-    done: Vec<Completion>,
-    jobs: Vec<(Slot, Job)>,
-    /// Slots whose claims its fence checks read.
-    fence_slots: SlotSet,
+/// The script's choices for one process.
+#[derive(Default)]
+struct ProcessScript {
+    /// Slots whose claims its fence checks do not read.
+    unread_claims: SlotSet,
     /// Fence checks are answered later.
     holds_fence_checks: bool,
     /// Fence checks are answered by the slots' workers.
@@ -172,25 +134,13 @@ struct ProcessIo {
     free_bytes: Option<u64>,
 }
 
-/// The slots' files, and which processes live.
-#[derive(Default)]
-struct ScenarioDisks {
-    files: [BTreeMap<FileName, SimFile>; SLOTS],
-    /// By process.
-    alive: Vec<bool>,
-    /// Slots on which every call fails.
-    failing: SlotSet,
-    /// Where the slots lie.
-    mounts: SlotMounts,
-    now: Duration,
-}
-
 struct TestbedState {
-    disks: Mutex<ScenarioDisks>,
+    world: World,
+    /// Where the slots lie.
+    mounts: Mutex<SlotMounts>,
     model: Mutex<Model>,
     hooks: Mutex<HashMap<usize, Hook>>,
-    flights: Mutex<Vec<WriteInFlight>>,
-    processes: Mutex<HashMap<usize, ProcessIo>>,
+    scripts: Mutex<HashMap<usize, ProcessScript>>,
     failure: Mutex<Option<String>>,
     geometry: Geometry,
     /// The last draw for an epoch's number; without one, openers count by ones.
@@ -199,35 +149,13 @@ struct TestbedState {
     zero_chunk: u64,
 }
 
-/// How long a write of a killed process may take to reach its file.
-const LATE: Duration = Duration::from_millis(250);
-
-/// The writers before a process.
-struct TestbedEarlier {
-    testbed: Weak<TestbedState>,
-    process: usize,
-}
-
-impl EarlierWriters for TestbedEarlier {
-    fn are_gone(&self) -> bool {
-        let Some(testbed) = self.testbed.upgrade() else { return false };
-        let disks = testbed.disks.lock();
-        disks.alive.iter().enumerate().all(|(p, alive)| p == self.process || !alive)
-    }
-
-    fn have_no_writes(&self) -> bool {
-        self.are_gone()
-            && self.testbed.upgrade().is_some_and(|t| t.flights.lock().iter().all(|f| f.process == self.process))
-    }
-}
-
-/// Six slots, the writes in flight to them, their processes, and the model.
+/// The simulated disks, the script's hooks, and the model.
 #[derive(Clone)]
 pub struct Testbed(Arc<TestbedState>);
 
 /// All slots' files at one moment.
 pub struct CopiedSlots {
-    files: [BTreeMap<FileName, SimFile>; SLOTS],
+    files: Vec<Files>,
     /// The MTRs that were appended before.
     mtrs: usize,
 }
@@ -272,11 +200,11 @@ impl Testbed {
         let geometry =
             Geometry { volume: id, log: id, page_size: PAGE as u32, block_size: 4096, pg_size: PG, is_fork: false };
         Testbed(Arc::new(TestbedState {
-            disks: Mutex::default(),
+            world: Arc::new(Mutex::new(Disks::scripted())),
+            mounts: Mutex::default(),
             model: Mutex::default(),
             hooks: Mutex::default(),
-            flights: Mutex::default(),
-            processes: Mutex::default(),
+            scripts: Mutex::default(),
             failure: Mutex::new(None),
             geometry,
             draw: Mutex::new(None),
@@ -331,28 +259,16 @@ impl Testbed {
         Ok(writer)
     }
 
-    fn start(&self) -> usize {
-        let process = {
-            let mut disks = self.0.disks.lock();
-            disks.alive.push(true);
-            disks.alive.len() - 1
-        };
-        let processes = ProcessIo {
-            done: Vec::new(),
-            jobs: Vec::new(),
-            fence_slots: SlotSet::ALL,
-            holds_fence_checks: false,
-            free_bytes: None,
-            fence_checks_by_workers: false,
-            held_answers: Vec::new(),
-            paused: SlotSet::NONE,
-        };
-        self.0.processes.lock().insert(process, processes);
-        process
+    fn disks(&self) -> MutexGuard<'_, Disks> {
+        self.0.world.lock()
     }
 
-    pub fn dir(&self, process: usize, slot: Slot) -> TestbedDir {
-        TestbedDir { testbed: self.clone(), process, slot }
+    fn start(&self) -> usize {
+        self.disks().start_process()
+    }
+
+    pub fn dir(&self, process: usize, slot: Slot) -> HookedDir {
+        HookedDir { testbed: self.clone(), dir: SimDir { world: self.0.world.clone(), process, slot } }
     }
 
     /// Opens for writing with the slots in `visible`. It is an error if the open is refused.
@@ -383,7 +299,7 @@ impl Testbed {
                 self.start_writer(opened, process).map(Opening::Open)
             }
             Err(e) => {
-                self.kill(process);
+                self.disks().kill(process);
                 Ok(Opening::Refused(e))
             }
         }
@@ -415,17 +331,16 @@ impl Testbed {
         let obsolete = opened.obsolete_below();
         let base = self.0.model.lock().expose(&history, false)?;
         let fleet = TestbedFleet { testbed: self.clone(), process, visible: SlotSet::ALL };
-        let disk = Box::new(TestbedDisk { testbed: self.clone(), process, number });
-        let clock: Arc<dyn VolumeClock> = Arc::new(TestbedClock(self.clone()));
+        let world = || self.0.world.clone();
+        let disk = SimDisk { world: world(), process, pg_size: PG, seed: self.0.geometry.seed() };
+        let disk = Box::new(ScriptedDisk { testbed: self.clone(), disk, number });
         let mut options = Options::default().page_size(PAGE as u32).pg_size(PG).cache_bytes(64 * PAGE as u64);
         options.epochs_told = EPOCHS_TOLD;
         (options.merge_after, options.stall_max) = (Duration::from_millis(300), STALL_MAX);
         (options.reclaim, options.reclaim_unit, options.reclaim_readers) = (self.0.reclaims, format::FRAME, 1);
         options.zero_chunk = self.0.zero_chunk;
-        let (mut parts, engine) = build(opened, fleet.dirs(), disk, clock, &options);
-        // Weak, because the testbed must not be kept alive by its writers.
-        let testbed = Arc::downgrade(&self.0);
-        parts.earlier = Box::new(TestbedEarlier { testbed, process });
+        let (mut parts, engine) = build(opened, fleet.dirs(), disk, Arc::new(SimClock(world())), &options);
+        parts.earlier = Box::new(SimEarlier { world: world(), process });
         let shared = Arc::new(Writer::new(parts, engine));
         shared.replicator().superblocks().remove_old_epochs(obsolete);
         // Repair would make copies that the script does not ask for. `ScriptedWriter::allow_repair` turns it on.
@@ -480,7 +395,7 @@ impl Testbed {
             Err(e) => Ok(Err(e)),
         };
         self.0.hooks.lock().remove(&process);
-        self.kill(process);
+        self.disks().kill(process);
         self.take_failure()?;
         result
     }
@@ -521,45 +436,19 @@ impl Testbed {
         Ok(settled)
     }
 
-    fn kill(&self, process: usize) {
-        let now = {
-            let mut disks = self.0.disks.lock();
-            disks.alive[process] = false;
-            disks.now
-        };
-        self.0.flights.lock().iter_mut().filter(|f| f.process == process).for_each(|f| {
-            (f.reports, f.on_its_way_until) = (false, now + LATE);
-        });
-        if let Some(processes) = self.0.processes.lock().get_mut(&process) {
-            (processes.done, processes.jobs) = (Vec::new(), Vec::new());
-        }
-    }
-
     /// Lets the oldest write in flight from a process to a slot land. False if there is none.
     fn land_one(&self, process: usize, slot: Slot) -> bool {
-        let Some(f) = self.take_flight(process, slot) else { return false };
-        let mut disks = self.0.disks.lock();
-        // Nobody flushes the late writes of a dead process.
-        disks.files[slot.index()].entry(f.name).or_default().land(f.offset, f.bytes.get(), f.reports, |_| true);
-        drop(disks);
-        self.complete_write(&f, Ok(()));
-        true
+        self.take_flight(process, slot).map(|f| self.disks().land(f, false)).is_some()
     }
 
-    fn take_flight(&self, process: usize, slot: Slot) -> Option<WriteInFlight> {
-        let mut flights = self.0.flights.lock();
-        let at = flights.iter().position(|f| f.process == process && f.slot == slot && !f.hung)?;
+    fn take_flight(&self, process: usize, slot: Slot) -> Option<InFlight> {
+        let flights = &mut self.disks().in_flight;
+        let at = flights.iter().position(|f| f.process == process && f.slot == slot && f.hung_until != HUNG)?;
         Some(flights.remove(at))
     }
 
-    fn complete_write(&self, f: &WriteInFlight, result: io::Result<()>) {
-        if f.reports {
-            self.process_io(f.process, |h| h.done.push(Completion::Wrote { slot: f.slot, result }));
-        }
-    }
-
-    fn process_io<R>(&self, process: usize, f: impl FnOnce(&mut ProcessIo) -> R) -> R {
-        f(self.0.processes.lock().get_mut(&process).expect("the process was started"))
+    fn script_of<R>(&self, process: usize, f: impl FnOnce(&mut ProcessScript) -> R) -> R {
+        f(self.0.scripts.lock().entry(process).or_default())
     }
 
     /// Lets the writes of a killed writer land on these slots, in the disks' caches only.
@@ -574,7 +463,7 @@ impl Testbed {
     /// As `land_late_writes`, for all dead processes, with the superblocks of openers.
     pub fn land_all_late_writes(&self) {
         let processes: BTreeSet<usize> =
-            self.0.flights.lock().iter().filter(|f| !f.reports).map(|f| f.process).collect();
+            self.disks().in_flight.iter().filter(|f| !f.awaited).map(|f| f.process).collect();
         processes.into_iter().for_each(|p| self.land_late_writes_of(p, "ABCDEF"));
     }
 
@@ -586,30 +475,28 @@ impl Testbed {
     /// Of the writer's writes in flight to a slot only the bytes in `range` land.
     pub fn land_torn(&self, writer: &ScriptedWriter, name: &str, range: std::ops::Range<u64>) {
         while let Some(f) = self.take_flight(writer.process, slot(name)) {
-            let mut disks = self.0.disks.lock();
+            let mut disks = self.disks();
             let file = disks.files[f.slot.index()].entry(f.name).or_default();
-            file.land(f.offset, f.bytes.get(), true, |sector| range.contains(&(sector as u64 * 512)));
+            f.bytes.with(|bytes| file.land(f.offset, bytes, true, |sector| range.contains(&(sector as u64 * 512))));
         }
     }
 
     /// Kills every process. Every sector that is in flight or not flushed becomes garbage.
     pub fn power_cut(&self) {
-        let processes: Vec<usize> = self.0.processes.lock().keys().copied().collect();
-        processes.into_iter().for_each(|p| self.kill(p));
-        let flights = std::mem::take(&mut *self.0.flights.lock());
-        let mut disks = self.0.disks.lock();
-        for f in flights {
-            let garbage = vec![0xA5; f.bytes.get().len()];
+        let mut disks = self.disks();
+        (0..disks.processes.len()).for_each(|process| disks.kill(process));
+        for f in std::mem::take(&mut disks.in_flight) {
+            let garbage = vec![0xA5; f.bytes.with(<[u8]>::len)];
             disks.files[f.slot.index()].entry(f.name).or_default().land(f.offset, &garbage, true, |_| true);
         }
         for file in disks.files.iter_mut().flat_map(|s| s.values_mut()) {
-            file.unflushed().into_iter().for_each(|at| file.land(at, &[0xA5; BLOCK], true, |_| true));
+            file.overwrite_with_garbage(file.unflushed());
         }
     }
 
     /// Flips a bit of a file.
     pub fn corrupt(&self, name: &str, file: FileName, at: u64) {
-        let mut disks = self.0.disks.lock();
+        let mut disks = self.disks();
         let file = disks.files[slot(name).index()].get_mut(&file).expect("script: the file is there");
         let from = at / BLOCK as u64 * BLOCK as u64;
         let mut block = file.read(from, BLOCK).expect("script: the block can be read");
@@ -627,28 +514,28 @@ impl Testbed {
     pub fn misdirect_log(&self, name: &str, from: Lsn, to: Lsn, len: u64) {
         let bytes = self.log(name, from, len);
         let (segment, offset) = FileName::segment_of(to, PG);
-        let mut disks = self.0.disks.lock();
+        let mut disks = self.disks();
         disks.files[slot(name).index()].entry(segment).or_default().land(offset, &bytes, true, |_| true);
     }
 
     /// Bytes of the log land in the cache of a slot's disk.
     pub fn land_unflushed(&self, name: &str, at: Lsn, bytes: &[u8]) {
         let (segment, offset) = FileName::segment_of(at, PG);
-        let mut disks = self.0.disks.lock();
+        let mut disks = self.disks();
         disks.files[slot(name).index()].entry(segment).or_default().land(offset, bytes, false, |_| true);
     }
 
     /// A slot's copy of a part of the log.
     pub fn log(&self, name: &str, from: Lsn, len: u64) -> Vec<u8> {
         let (segment, offset) = FileName::segment_of(from, PG);
-        let disks = self.0.disks.lock();
+        let disks = self.disks();
         let file = disks.files[slot(name).index()].get(&segment);
         file.and_then(|f| f.read(offset, len as usize)).unwrap_or_default()
     }
 
     /// Whether one of the two copies in a slot's superblock file verifies.
     pub fn superblock_copy_verifies(&self, name: &str, epoch: u64, place: usize) -> bool {
-        let disks = self.0.disks.lock();
+        let disks = self.disks();
         let file = disks.files[slot(name).index()].get(&FileName::Epoch(epoch));
         let bytes = file.and_then(|f| f.read((place * superblock::PLACE) as u64, superblock::PLACE));
         bytes.is_some_and(|bytes| Superblock::decode(&bytes).is_ok())
@@ -658,18 +545,18 @@ impl Testbed {
     pub fn become_format_1(&self) -> Passed {
         let process = self.start();
         for slot in Slot::ALL {
-            let newest = newest_superblock(&self.0.disks.lock().files[slot.index()]).cloned();
+            let newest = newest_superblock(&self.disks().files[slot.index()]).cloned();
             let Some(newest) = newest else { continue };
             superblock_io::write_super(&self.dir(process, slot), &Superblock { format: 1, ..newest })
                 .map_err(|e| format!("script: a superblock of format 1: {e}"))?;
         }
-        self.kill(process);
+        self.disks().kill(process);
         Ok(())
     }
 
     /// The slots that a release which knows only format 1 would go by.
     pub fn speak_format_1(&self) -> SlotSet {
-        let disks = self.0.disks.lock();
+        let disks = self.disks();
         let speaks = |slot: &Slot| {
             let mut files = disks.files[slot.index()].iter().filter(|(name, _)| matches!(name, FileName::Epoch(_)));
             files.any(|(_, file)| file.superblocks().any(|s| s.format == 1))
@@ -679,43 +566,44 @@ impl Testbed {
 
     /// Whether the slot's newest superblock lists a gap.
     pub fn lists_gaps(&self, name: &str) -> bool {
-        newest_superblock(&self.0.disks.lock().files[slot(name).index()]).is_some_and(|s| !s.gaps.is_empty())
+        newest_superblock(&self.disks().files[slot(name).index()]).is_some_and(|s| !s.gaps.is_empty())
     }
 
     /// The slot's join point, as its newest superblock says.
     pub fn join(&self, name: &str) -> Option<Join> {
-        newest_superblock(&self.0.disks.lock().files[slot(name).index()]).map(|s| s.join)
+        newest_superblock(&self.disks().files[slot(name).index()]).map(|s| s.join)
     }
 
     /// The block of a slot's log that holds `at` can no longer be read.
     pub fn make_unreadable(&self, name: &str, at: Lsn) {
         let (segment, offset) = FileName::segment_of(at, PG);
-        let mut disks = self.0.disks.lock();
+        let mut disks = self.disks();
         disks.files[slot(name).index()].get_mut(&segment).expect("script: the file is there").spoil_at(offset);
     }
 
     /// Every call on these slots fails from now on. The other slots work.
     pub fn fail_all_calls(&self, set: &str) {
-        self.0.disks.lock().failing = slots(set);
+        let condition = |slot| if slots(set).contains(slot) { SlotCondition::Failing } else { SlotCondition::Fair };
+        self.disks().conditions = Slot::ALL.map(condition);
     }
 
     /// Replaces the disks of these slots by blank ones.
     pub fn blank(&self, set: &str) {
-        slots(set).iter().for_each(|s| self.0.disks.lock().files[s.index()].clear());
+        slots(set).iter().for_each(|s| self.disks().files[s.index()].clear());
     }
 
     /// The slots lie there from now on.
     pub fn mount(&self, set: &str, mount: SlotMount) {
-        slots(set).iter().for_each(|s| self.0.disks.lock().mounts[s.index()] = Some(mount));
+        slots(set).iter().for_each(|s| self.0.mounts.lock()[s.index()] = Some(mount));
     }
 
     /// An image of a slot, for `replace_files`.
-    pub fn copy_files(&self, name: &str) -> BTreeMap<FileName, SimFile> {
-        self.0.disks.lock().files[slot(name).index()].clone()
+    pub fn copy_files(&self, name: &str) -> Files {
+        self.disks().files[slot(name).index()].clone()
     }
 
-    pub fn replace_files(&self, name: &str, image: BTreeMap<FileName, SimFile>) {
-        self.0.disks.lock().files[slot(name).index()] = image;
+    pub fn replace_files(&self, name: &str, image: Files) {
+        self.disks().files[slot(name).index()] = image;
     }
 
     /// The openers from now on draw numbers above `draw`, one after the other.
@@ -725,13 +613,13 @@ impl Testbed {
 
     /// A copy of all slots, for `put_back`.
     pub fn back_up(&self) -> CopiedSlots {
-        let files = self.0.disks.lock().files.clone();
+        let files = self.disks().files.clone();
         CopiedSlots { files, mtrs: self.0.model.lock().mtrs.len() }
     }
 
     /// These slots hold older copies again. Commits since then must stay away.
     pub fn put_back(&self, set: &str, backup: &CopiedSlots) {
-        let mut disks = self.0.disks.lock();
+        let mut disks = self.disks();
         slots(set).iter().for_each(|s| disks.files[s.index()].clone_from(&backup.files[s.index()]));
         let mut model = self.0.model.lock();
         model.newest = None;
@@ -744,18 +632,18 @@ impl Testbed {
     pub fn become_clone(&self, superblocks: &[Superblock]) -> Passed {
         let process = self.start();
         let make = |s: &Superblock| -> io::Result<()> {
-            self.0.disks.lock().files[s.slot.index()].retain(|name, _| matches!(name, FileName::Segment(_)));
+            self.disks().files[s.slot.index()].retain(|name, _| matches!(name, FileName::Segment(_)));
             let dir = self.dir(process, s.slot);
             dir.create_new(FileName::Claim(s.number))?;
             superblock_io::write_super(&dir, &Superblock { unfinished: false, ..s.clone() })
         };
         superblocks.iter().try_for_each(make).map_err(|e| format!("script: a clone: {e}"))?;
-        self.kill(process);
+        self.disks().kill(process);
         Ok(())
     }
 
     pub fn is_alive(&self, process: usize) -> bool {
-        self.0.disks.lock().alive[process]
+        self.disks().is_alive(process)
     }
 
     /// The blocks that a slot has between two addresses of one stripe.
@@ -767,41 +655,32 @@ impl Testbed {
 
     /// After a power cut any three slots would give these blocks.
     pub fn any_three_give(&self, stripe: &StripeBlocks) -> Passed {
-        let lost = stripe.first_lost(&self.0.disks.lock().files, SlotSet::ALL, None);
+        let lost = stripe.first_lost(&self.disks().files, SlotSet::ALL, None);
         lost.map_or(Ok(()), |(set, at)| Err(format!("S1: slots {set:?} do not give the log at {at}")))
     }
 
     /// A file vanishes.
     pub fn remove(&self, name: &str, file: FileName) {
-        self.0.disks.lock().files[slot(name).index()].remove(&file).expect("script: the file is there");
+        self.disks().files[slot(name).index()].remove(&file).expect("script: the file is there");
     }
 
     pub fn has(&self, name: &str, file: FileName) -> bool {
-        self.0.disks.lock().files[slot(name).index()].contains_key(&file)
+        self.disks().files[slot(name).index()].contains_key(&file)
     }
 
     /// Whether the group at `at` verifies in the slot's segment, and is of this epoch.
     pub fn verifies(&self, name: &str, at: Lsn, epoch: u64) -> bool {
         let (segment, offset) = FileName::segment_of(at, PG);
-        let disks = self.0.disks.lock();
+        let disks = self.disks();
         let copy = disks.files[slot(name).index()].get(&segment).and_then(|f| f.read(offset, 1 << 20));
         let sum = group::verify(&copy.unwrap_or_default(), at, self.0.geometry.seed(), |_| ());
         sum.is_ok_and(|s| s.header.epoch == epoch)
     }
 
     fn fence_check(&self, process: usize, number: u64) -> FenceCheck {
-        let fence_slots = self.process_io(process, |h| h.fence_slots);
-        let disks = self.0.disks.lock();
-        let mut claims = [None; SLOTS];
-        for slot in fence_slots.iter().filter(|s| !disks.failing.contains(*s)) {
-            claims[slot.index()] = disks.files[slot.index()]
-                .keys()
-                .filter_map(|name| match name {
-                    FileName::Claim(n) | FileName::Epoch(n) => Some(*n),
-                    _ => None,
-                })
-                .max();
-        }
-        FenceCheck::judge(number, &claims)
+        let unread = self.script_of(process, |script| script.unread_claims);
+        let disks = self.disks();
+        let is_read = |slot: Slot| !unread.contains(slot) && !disks.conditions[slot.index()].is_away();
+        FenceCheck::judge(number, &Slot::ALL.map(|slot| disks.claim(slot).filter(|_| is_read(slot))))
     }
 }

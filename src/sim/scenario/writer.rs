@@ -1,7 +1,7 @@
 //! A writer on the testbed. Its writes, jobs and fence checks go on only when the script says so.
 
 use crate::base::locks::Mutex;
-use crate::base::lsn::{Lsn, PageId, SlotSet};
+use crate::base::lsn::{Lsn, PageId, Slot, SlotSet};
 use crate::engine::format::patch::Patch;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::slot::job;
@@ -16,7 +16,7 @@ use crate::engine::writer::lifecycle::close::Closing;
 use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::engine::writer::tickets::EndReason;
 use crate::sim::model::{ModelMtr, PageEffect, PageImages};
-use crate::sim::scenario::{Appended, Call, CallFate, PAGE, Passed, Testbed, WriteInFlight, ensure, slot, slots};
+use crate::sim::scenario::{Appended, Call, CallFate, HUNG, PAGE, Passed, Testbed, ensure, slot, slots};
 use crate::volume::history::{Point, find_state};
 use std::io;
 use std::sync::Arc;
@@ -145,10 +145,10 @@ impl ScriptedWriter {
 
     fn fail_with(&self, set: &str, errno: i32) -> Passed {
         for slot in slots(set).iter() {
-            let Some(f) = self.testbed.take_flight(self.process, slot) else {
-                return Err(format!("script: nothing is in flight to slot {slot}"));
-            };
-            self.testbed.complete_write(&f, Err(io::Error::from_raw_os_error(errno)));
+            let write = self.testbed.take_flight(self.process, slot);
+            ensure(write.is_some(), &format!("script: nothing is in flight to slot {slot}"))?;
+            let result = Err(io::Error::from_raw_os_error(errno));
+            self.testbed.disks().job_done(self.process, Completion::Wrote { slot, result });
         }
         self.shared.poll();
         self.take_completions()
@@ -156,40 +156,52 @@ impl ScriptedWriter {
 
     /// The writes in flight to these slots hang.
     pub fn hang(&self, set: &str) {
-        let mine = |f: &&mut WriteInFlight| f.process == self.process && slots(set).contains(f.slot);
-        self.testbed.0.flights.lock().iter_mut().filter(mine).for_each(|f| f.hung = true);
+        self.hang_until(set, HUNG);
     }
 
     /// The hung writes to these slots can land again.
     pub fn unhang(&self, set: &str) {
-        let mine = |f: &&mut WriteInFlight| f.process == self.process && slots(set).contains(f.slot);
-        self.testbed.0.flights.lock().iter_mut().filter(mine).for_each(|f| f.hung = false);
+        self.hang_until(set, Duration::ZERO);
+    }
+
+    fn hang_until(&self, set: &str, time: Duration) {
+        let mut disks = self.testbed.disks();
+        let mine = disks.in_flight.iter_mut().filter(|f| f.process == self.process && slots(set).contains(f.slot));
+        mine.for_each(|f| f.hung_until = time);
     }
 
     /// Begin and end, within the file, of the write in flight to a slot.
     pub fn in_flight(&self, name: &str) -> Option<(u64, u64)> {
-        let flights = self.testbed.0.flights.lock();
-        let f = flights.iter().find(|f| f.process == self.process && f.slot == slot(name))?;
-        Some((f.offset, f.offset + f.bytes.get().len() as u64))
+        let disks = self.testbed.disks();
+        let f = disks.in_flight.iter().find(|f| f.process == self.process && f.slot == slot(name))?;
+        Some((f.offset, f.offset + f.bytes.with(<[u8]>::len) as u64))
     }
 
     /// Makes the slot unavailable, because its superblock cannot be written. A write in flight stays in flight.
     pub fn make_unavailable(&self, name: &str) -> Passed {
-        self.testbed.0.disks.lock().failing = slots(name);
+        self.testbed.fail_all_calls(name);
         self.shared.replicator().superblocks().begin_round(None, None);
         self.run_jobs()?;
-        self.testbed.0.disks.lock().failing = SlotSet::NONE;
+        self.testbed.fail_all_calls("");
         ensure(!self.is_live(name), "script: the slot is still live")
     }
 
     /// The range that the slot's worker is to zero next.
     pub fn next_zeroing(&self, name: &str) -> Option<(Lsn, Lsn)> {
-        self.testbed.process_io(self.process, |h| {
-            h.jobs.iter().filter(|(s, _)| *s == slot(name)).find_map(|(_, job)| match job {
-                job::Job::Zero { from, to, .. } => Some((*from, *to)),
-                _ => None,
-            })
+        let disks = self.testbed.disks();
+        disks.processes[self.process].jobs.iter().filter(|(s, _)| *s == slot(name)).find_map(|(_, job)| match job {
+            job::Job::Zero { from, to, .. } => Some((*from, *to)),
+            _ => None,
         })
+    }
+
+    /// Does the first job that `is_chosen` accepts. The result is not reported yet.
+    fn do_job(&self, is_chosen: impl Fn(Slot, &job::Job) -> bool) -> Option<Completion> {
+        let mut disks = self.testbed.disks();
+        let jobs = &mut disks.processes[self.process].jobs;
+        let (slot, job) = jobs.remove(jobs.iter().position(|(slot, job)| is_chosen(*slot, job))?);
+        drop(disks);
+        Some(Completion::Job { slot, kind: job.kind(), output: job::run(&self.testbed.dir(self.process, slot), job) })
     }
 
     /// Runs the jobs of the slots' workers until none is left.
@@ -197,22 +209,16 @@ impl ScriptedWriter {
         self.shared.poll();
         for n in 0.. {
             ensure(n < JOBS_MAX, "L1: the workers' jobs do not end")?;
-            let next = self.testbed.process_io(self.process, |h| {
-                let at = h.jobs.iter().position(|(slot, _)| !h.paused.contains(*slot))?;
-                Some(h.jobs.remove(at))
-            });
-            let Some((slot, job)) = next else { break };
-            let kind = job.kind();
-            let output = job::run(&self.testbed.dir(self.process, slot), job);
-            self.testbed.process_io(self.process, |h| h.done.push(Completion::Job { slot, kind, output }));
-            self.shared.poll();
+            let paused = self.testbed.script_of(self.process, |script| script.paused);
+            let Some(done) = self.do_job(|slot, _| !paused.contains(slot)) else { break };
+            self.complete_job(done);
         }
         self.take_completions()
     }
 
     /// Pauses the workers of these slots, and resumes all others.
     pub fn pause_workers(&self, set: &str) {
-        self.testbed.process_io(self.process, |h| h.paused = slots(set));
+        self.testbed.script_of(self.process, |script| script.paused = slots(set));
     }
 
     /// A hook that decides what happens to the workers' calls.
@@ -222,57 +228,50 @@ impl ScriptedWriter {
 
     /// Fence checks read the claims of these slots only.
     pub fn limit_fence_checks(&self, set: &str) {
-        self.testbed.process_io(self.process, |h| h.fence_slots = slots(set));
+        self.testbed.script_of(self.process, |script| script.unread_claims = SlotSet::ALL.minus(slots(set)));
     }
 
     /// Fence checks are answered by the slots' workers from now on.
     pub fn check_fence_by_workers(&self) {
-        self.testbed.process_io(self.process, |h| h.fence_checks_by_workers = true);
+        self.testbed.script_of(self.process, |script| script.fence_checks_by_workers = true);
     }
 
     /// The slot's worker reads the claims for a fence check. The result is not reported yet.
     pub fn read_claims_on(&self, name: &str) -> Passed<Completion> {
-        let next = self.testbed.process_io(self.process, |h| {
-            let asked = |(s, job): &(crate::base::lsn::Slot, job::Job)| {
-                *s == slot(name) && job.kind() == job::JobKind::ReadClaims
-            };
-            h.jobs.iter().position(asked).map(|at| h.jobs.remove(at))
-        });
-        let (slot, job) = next.ok_or("script: the slot's worker has no request to read claims")?;
-        let kind = job.kind();
-        let output = job::run(&self.testbed.dir(self.process, slot), job);
-        Ok(Completion::Job { slot, kind, output })
+        let done = self.do_job(|of, job| of == slot(name) && job.kind() == job::JobKind::ReadClaims);
+        done.ok_or("script: the slot's worker has no request to read claims".into())
     }
 
     /// Reports the result of a job.
     pub fn complete_job(&self, done: Completion) {
-        self.testbed.process_io(self.process, |h| h.done.push(done));
+        self.testbed.disks().processes[self.process].done.push(done);
         self.shared.poll();
     }
 
     /// Its disks report so many free bytes from now on.
     pub fn report_free(&self, bytes: u64) {
-        self.testbed.process_io(self.process, |h| h.free_bytes = Some(bytes));
+        self.testbed.script_of(self.process, |script| script.free_bytes = Some(bytes));
     }
 
     /// Holds the answers to fence checks back.
     pub fn hold_fence_checks(&self) {
-        self.testbed.process_io(self.process, |h| h.holds_fence_checks = true);
+        self.testbed.script_of(self.process, |script| script.holds_fence_checks = true);
     }
 
     /// Reports the answers that were held back: what each check saw when it began. Returns how many they are.
     pub fn answer_fence_checks(&self) -> usize {
-        self.testbed.process_io(self.process, |h| {
-            h.holds_fence_checks = false;
-            let held_answers = h.held_answers.len();
-            h.done.append(&mut h.held_answers);
-            held_answers
-        })
+        let answers = self.testbed.script_of(self.process, |script| {
+            script.holds_fence_checks = false;
+            std::mem::take(&mut script.held_answers)
+        });
+        let count = answers.len();
+        self.testbed.disks().processes[self.process].done.extend(answers);
+        count
     }
 
     /// Lets time pass. The engine's timer and the workers run.
     pub fn tick(&self, ms: u64) -> Passed {
-        self.testbed.0.disks.lock().now += Duration::from_millis(ms);
+        self.testbed.disks().now += Duration::from_millis(ms);
         let now = self.shared.clock.now();
         self.shared.replicator().tick(now);
         self.run_jobs()
@@ -280,7 +279,7 @@ impl ScriptedWriter {
 
     /// As `tick`, with the background thread's work: merging, fillers, reclaiming.
     pub fn run_background(&self, ms: u64) -> Passed {
-        self.testbed.0.disks.lock().now += Duration::from_millis(ms);
+        self.testbed.disks().now += Duration::from_millis(ms);
         self.shared.housekeep();
         self.run_jobs()
     }
@@ -386,7 +385,7 @@ impl ScriptedWriter {
 
     /// Kills the process. Its writes in flight stay in flight.
     pub fn kill(&self) {
-        self.testbed.kill(self.process);
+        self.testbed.disks().kill(self.process);
         self.shared.tickets.end(EndReason::Closed);
     }
 

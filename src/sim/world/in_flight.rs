@@ -35,7 +35,9 @@ pub(in crate::sim) struct InFlight {
 pub(in crate::sim) enum WrittenBytes {
     /// Bytes of the log's ring. They are read when the write lands, so that a frame that was reused too early shows.
     Frame {
-        frame: Arc<Frame>,
+        _held: Arc<Frame>,
+        /// The memory of the first byte, as a device gets it.
+        address: usize,
         from: Lsn,
         len: usize,
     },
@@ -48,7 +50,9 @@ impl WrittenBytes {
             WrittenBytes::Own(bytes) => f(bytes),
             // SAFETY: the range was sealed and published before the writer handed it out, and the frame is held.
             #[allow(unsafe_code)]
-            WrittenBytes::Frame { frame, from, len } => unsafe { frame.read(*from, *len, f) },
+            WrittenBytes::Frame { address, len, .. } => {
+                f(unsafe { std::slice::from_raw_parts(*address as *const u8, *len) })
+            }
         }
     }
 }
@@ -131,13 +135,19 @@ impl Disks {
         let id = self.random.pick(&ids)?;
         let at = self.in_flight.iter().position(|f| f.id == id)?;
         let f = self.in_flight.swap_remove(at);
-        let (slot, process) = (f.slot, f.process);
-        let condition = self.conditions[slot.index()];
+        let (process, condition) = (f.process, self.conditions[f.slot.index()]);
         let unavailable = condition.is_away() || condition == SlotCondition::Full;
         if unavailable || faults && self.faults.strikes(Fault::WriteError, 200, true) {
             self.fail(f);
-            return Some(process);
+        } else {
+            self.land(f, faults);
         }
+        Some(process)
+    }
+
+    /// Lets a write land that is no longer in flight. With `faults` it may be lost or misdirected.
+    pub(in crate::sim) fn land(&mut self, f: InFlight, faults: bool) {
+        let (slot, process) = (f.slot, f.process);
         let acknowledge = |w: &mut Disks, f: &InFlight| {
             if f.awaited {
                 w.write_acknowledged(process, slot, &f.bytes);
@@ -146,17 +156,14 @@ impl Disks {
         };
         let Some(target) = self.target_slot(&f) else {
             self.note(format_args!("p{process} write of slot {slot} goes to a file that is gone"));
-            acknowledge(self, &f);
-            return Some(process);
+            return acknowledge(self, &f);
         };
         if !f.awaited {
-            self.land_late(&f, target);
-            return Some(process);
+            return self.land_late(&f, target);
         }
         if faults && self.damage_strikes(Fault::LostWrite, 1500, slot) {
             self.note(format_args!("p{process} write of slot {slot} {} at {} is LOST", f.name, f.offset));
-            acknowledge(self, &f);
-            return Some(process);
+            return acknowledge(self, &f);
         }
         let misdirected = faults && self.damage_strikes(Fault::Misdirected, 1500, slot);
         let file = self.files[target.index()].entry(f.name).or_default();
@@ -173,7 +180,6 @@ impl Disks {
         acknowledge(self, &f);
         let (len, misdirected) = (f.bytes.with(<[u8]>::len), if misdirected { " ASTRAY" } else { "" });
         self.note(format_args!("p{process} write of slot {slot} {} at {offset} lands {len}{misdirected}", f.name));
-        Some(process)
     }
 
     /// Lets a write fail. A part of it, or all, may be in the cache or on the disk.
@@ -200,13 +206,13 @@ impl Disks {
 
     /// Lets a write of a dead process land. It is not flushed, so that a power cut may undo it after it was read.
     fn land_late(&mut self, f: &InFlight, target: Slot) {
-        if self.random.one_in(3) {
+        if !self.is_scripted && self.random.one_in(3) {
             self.faults.count(Fault::DroppedWrite);
             return;
         }
         // Late zeros may spoil a copy that repair has put there meanwhile. That counts as damage.
         let is_segment = matches!(f.name, FileName::Segment(_));
-        if is_segment && f.bytes.with(|bytes| bytes.iter().all(|b| *b == 0)) {
+        if !self.is_scripted && is_segment && f.bytes.with(|bytes| bytes.iter().all(|b| *b == 0)) {
             let file = self.files[target.index()].entry(f.name).or_default();
             let len = f.bytes.with(<[u8]>::len) as u64;
             let there = |at: u64| file.block(f.offset + at).is_some_and(|b| b.iter().any(|b| *b != 0));

@@ -174,6 +174,8 @@ pub struct Disks {
     /// Fuzzing needs no hash, which would take much of its time.
     pub is_hashed: bool,
     pub trace: Option<Vec<String>>,
+    /// A script chooses the faults, and nothing is drawn: each late write lands, and data whose flush failed becomes garbage.
+    is_scripted: bool,
 }
 
 pub type World = Arc<Mutex<Disks>>;
@@ -241,7 +243,16 @@ impl Disks {
             hash: 0xCBF2_9CE4_8422_2325,
             is_hashed: true,
             trace: trace.then(Vec::new),
+            is_scripted: false,
         }
+    }
+
+    /// Disks for a script. It judges only by the promises, so the invariants are not checked.
+    #[cfg(test)]
+    pub fn scripted() -> Disks {
+        let mut disks = Disks::new(0, false, Mode::Atlas, &[]);
+        disks.invariants.suspend();
+        Disks { is_scripted: true, is_hashed: false, allocation_extends_files: true, wall_us: 0, ..disks }
     }
 
     /// Adds an event to the run's hash, and to the trace if there is one. Texts of events must not change, or all
@@ -309,7 +320,9 @@ impl Disks {
     pub fn start_process(&mut self) -> usize {
         let alone = self.in_flight.is_empty() && self.processes.iter().all(|p| !p.alive || p.reads_only);
         self.invariants.process_begins(alone);
-        Slot::ALL.into_iter().for_each(|slot| self.read_anew(slot));
+        if !self.is_scripted {
+            Slot::ALL.into_iter().for_each(|slot| self.read_anew(slot));
+        }
         self.processes.push(SimProcess {
             alive: true,
             reads_only: false,
@@ -329,8 +342,13 @@ impl Disks {
 
     /// Reopens a slot's files past the page cache.
     pub fn read_anew(&mut self, slot: Slot) {
-        let Disks { files, random, .. } = self;
-        files[slot.index()].values_mut().for_each(|file| file.read_anew(random));
+        for file in self.files[slot.index()].values_mut() {
+            if self.is_scripted {
+                file.overwrite_with_garbage(file.doomed());
+            } else {
+                file.read_anew(&mut self.random);
+            }
+        }
     }
 
     /// Marks the process as a reader.
@@ -368,10 +386,10 @@ impl Disks {
             for f in self.in_flight.iter_mut().filter(|f| f.process == process) {
                 f.awaited = false;
                 // Not by a draw, so that runs stay as they are.
-                if f.id % 2 == 0 {
+                if self.is_scripted || f.id % 2 == 0 {
                     f.on_its_way_until = self.now + LATE;
                 }
-                if self.random.one_in(2) {
+                if !self.is_scripted && self.random.one_in(2) {
                     f.hung_until = self.now + Duration::from_millis(self.random.below(1500) as u64);
                 }
             }
