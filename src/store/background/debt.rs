@@ -5,6 +5,7 @@
 //! [the rules](debt_rules) demand.
 
 use crate::base::locks::Mutex;
+use crate::base::lsn::Lsn;
 use crate::store::background::debt_rules::{self, DebtFacts, PageTurnover};
 use crate::store::background::free::Freeing;
 use crate::store::background::merger::Merger;
@@ -38,16 +39,48 @@ pub(crate) struct DebtPayer {
     /// The numbers of allocated and freed pages when the debt was last checked. A commit holds this lock while it works
     /// off debt, and takes it before the merge, freeing, tree and commit locks.
     checked: Mutex<Option<PageCounts>>,
+    simulated_commits: AtomicU64,
 }
 
 impl DebtPayer {
     pub fn new(volume: Volume, locks: Arc<StoreLocks>, freeing: Arc<Freeing>, merger: Arc<Merger>) -> DebtPayer {
-        DebtPayer { volume, locks, freeing, merger, due_at: AtomicU64::default(), checked: Mutex::default() }
+        DebtPayer {
+            volume,
+            locks,
+            freeing,
+            merger,
+            due_at: AtomicU64::default(),
+            checked: Mutex::default(),
+            simulated_commits: AtomicU64::default(),
+        }
     }
 
-    /// Whether [`pay_if_due`](Self::pay_if_due) would check the debt. Always true in a simulated volume.
+    /// Does the background work that a commit owes. This is the only place where a simulated store does any.
     #[inline]
-    pub fn is_due(&self) -> bool {
+    pub fn after_commit(&self) {
+        if self.volume.is_driven() {
+            self.imitate_threads();
+        } else if self.is_due() {
+            self.pay_if_due();
+        }
+    }
+
+    /// A simulated store has no threads. Instead it makes a merge step after every other commit, and frees pages after every
+    /// fourth. Every 32nd commit also closes the open journal, as idle time would.
+    fn imitate_threads(&self) {
+        let commits = self.simulated_commits.fetch_add(1, Ordering::SeqCst);
+        if commits % 2 == 1 {
+            // After an error the merge is stuck until a later step succeeds.
+            drop(self.merger.merge_some(if commits % 32 == 31 { self.volume.appended() } else { Lsn::NONE }));
+        }
+        while commits % 4 == 3 && self.freeing.is_wanted.swap(false, Ordering::SeqCst) {
+            // After an error, freeing resumes with the next commit that leaves pages to free.
+            while matches!(self.freeing.free_some(), Ok(true)) {}
+        }
+    }
+
+    #[inline]
+    fn is_due(&self) -> bool {
         self.volume.pages_allocated() >= self.due_at.load(Ordering::Relaxed)
     }
 

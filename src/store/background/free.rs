@@ -149,9 +149,7 @@ pub(crate) struct Freeing {
     freed_in_commit_at: AtomicU64,
     is_running: AtomicBool,
     /// In a simulated volume, whether unreferenced pages are waiting to be freed.
-    is_wanted: AtomicBool,
-    /// The number of commits, which schedules the freeing in a simulated volume.
-    commits: AtomicU64,
+    pub(super) is_wanted: AtomicBool,
     /// A channel that is disconnected when the freeing thread ends.
     ended: Mutex<Option<Receiver<()>>>,
 }
@@ -171,7 +169,6 @@ impl Freeing {
             freed_in_commit_at: AtomicU64::default(),
             is_running: AtomicBool::default(),
             is_wanted: AtomicBool::default(),
-            commits: AtomicU64::default(),
             ended: Mutex::default(),
         }
     }
@@ -341,18 +338,6 @@ impl Freeing {
             Ok(_) => *self.ended.lock() = Some(ended),
             // The freeing thread could not be started. The next commit that leaves pages to free tries again.
             Err(_) => self.is_running.store(false, Ordering::SeqCst),
-        }
-    }
-
-    /// Frees all unreferenced pages after every fourth commit if the volume is simulated. Such a volume has no freeing
-    /// thread, and this imitates that thread's delay. The caller holds no lock.
-    pub fn free_if_simulated(&self) {
-        if !self.volume.is_driven() || self.commits.fetch_add(1, Ordering::SeqCst) % 4 != 3 {
-            return;
-        }
-        while self.is_wanted.swap(false, Ordering::SeqCst) {
-            // After an error, freeing resumes with the next commit that leaves pages to free.
-            while matches!(self.free_some(), Ok(true)) {}
         }
     }
 }

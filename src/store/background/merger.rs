@@ -103,8 +103,6 @@ pub(crate) struct Merger {
     has_removed_keys: AtomicBool,
     /// Whether closing the store leaves the journals for the next writer to merge. Decided once, when the close begins.
     leaves_journals: OnceLock<bool>,
-    /// The number of commits, which schedules the merges in a simulated volume.
-    commits: AtomicU64,
 }
 
 impl Merger {
@@ -131,7 +129,6 @@ impl Merger {
             removals: AtomicU64::default(),
             has_removed_keys: AtomicBool::default(),
             leaves_journals: OnceLock::new(),
-            commits: AtomicU64::default(),
         }
     }
 
@@ -368,19 +365,6 @@ impl Merger {
         } else {
             drop(state);
             drop(self.merge_some(Lsn::NONE));
-        }
-    }
-
-    /// In a simulated volume, makes a merge step after every other commit. Every 32nd commit also closes the open
-    /// journal, as idle time would.
-    pub fn merge_if_simulated(&self) {
-        if !self.volume.is_driven() {
-            return;
-        }
-        let commits = self.commits.fetch_add(1, Ordering::SeqCst);
-        if commits % 2 == 1 {
-            // After an error the merge is stuck until a later step succeeds.
-            drop(self.merge_some(if commits % 32 == 31 { self.volume.appended() } else { Lsn::NONE }));
         }
     }
 }

@@ -226,11 +226,7 @@ impl StoreCommitter {
     /// the debt. The caller holds no lock.
     pub fn send(&self, commit: PageCommit) -> PageCommit {
         commit.send();
-        if self.payer.is_due() {
-            self.payer.pay_if_due();
-            self.merger.merge_if_simulated();
-            self.freeing.free_if_simulated();
-        }
+        self.payer.after_commit();
         commit
     }
 
