@@ -167,6 +167,6 @@ pub use base::{backoff, memory, printable};
 #[doc(hidden)]
 pub use {
     base::lsn::format::PROTOCOL, base::time::shift_wall_clock, engine::slot::placement::ask_disk,
-    health::metrics::Metrics, health::stored_cause::CauseKind, store::types::named, volume::any_writer,
+    health::metrics::Metrics, health::stored_cause::CauseKind, os::mounts, store::types::named, volume::any_writer,
     volume::side_files,
 };

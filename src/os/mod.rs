@@ -9,11 +9,13 @@
 #[cfg(target_os = "linux")]
 #[cfg_attr(quorate_posix, allow(dead_code, reason = "`posix` takes only a few calls from it"))]
 mod linux;
-// It is compiled under Linux, too, which falls back to it for calls that a sandbox lacks.
+// Linux falls back to a part of it for calls that a sandbox lacks. Only tests compile the rest there.
 #[cfg_attr(all(target_os = "linux", not(quorate_posix)), allow(dead_code))]
 mod posix;
 
 pub(crate) mod interrupted;
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux has the table"))]
+pub mod mounts;
 #[cfg(any(target_os = "linux", feature = "sqlite"))]
 pub(crate) mod record_lock;
 pub(crate) mod stack;

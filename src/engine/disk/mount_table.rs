@@ -3,10 +3,8 @@
 use crate::engine::disk::mount::is_mount_point;
 use crate::os;
 use rustix::fs::{Mode, OFlags};
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::Read;
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
 /// The maximum number of bytes read from fstab or a unit file.
@@ -51,28 +49,9 @@ fn in_fstab(text: &[u8]) -> impl Iterator<Item = PathBuf> {
         let path = fields.next().filter(|path| path.starts_with(b"/"))?;
         match fields.next() {
             Some(b"swap" | b"tmpfs") => None,
-            _ => Some(unescape(path)),
+            _ => Some(os::mounts::unescape(path)),
         }
     })
-}
-
-/// Decodes fstab's escapes, in which a backslash and three octal digits stand for a byte, such as a space.
-fn unescape(mut field: &[u8]) -> PathBuf {
-    let mut bytes = Vec::new();
-    while let [first, rest @ ..] = field {
-        if *first == b'\\'
-            && let Some((digits, after)) = rest.split_at_checked(3)
-            && let Ok(digits) = str::from_utf8(digits)
-            && let Ok(escaped) = u8::from_str_radix(digits, 8)
-        {
-            bytes.push(escaped);
-            field = after;
-        } else {
-            bytes.push(*first);
-            field = rest;
-        }
-    }
-    OsString::from_vec(bytes).into()
 }
 
 /// Extracts the mount point from the text of a systemd mount unit. A tmpfs is skipped, because container images enable

@@ -3,6 +3,7 @@
 use crate::os::Locality::{self, Local, Remote, Unsure, Volatile};
 use crate::os::linux::block_devices::{self, StackEntry, entries, setting};
 use crate::os::linux::is_lacking;
+use crate::os::mounts;
 use crate::os::posix;
 use crate::os::record_lock::{self, RangeLock};
 use crate::os::{BlockDevice, DirectIo, DirectoryPlace};
@@ -133,7 +134,7 @@ fn btrfs_uuid(at: impl AsFd) -> Option<[u8; 16]> {
 pub fn disks(at: impl AsFd) -> rustix::io::Result<BTreeSet<PathBuf>> {
     let kind = name(&at)?;
     if kind == "zfs" {
-        let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+        let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
         let device = device_name(rustix::fs::fstat(&at)?.st_dev);
         return Ok(zfs_pool(&mounts, &device).map(|pool| format!("zfs {pool}").into()).into_iter().collect());
     }
@@ -150,9 +151,9 @@ pub fn disks_of_image(disk: &Path) -> BTreeSet<PathBuf> {
 }
 
 /// The pool of the dataset that the mount table lists for a device.
-fn zfs_pool<'a>(mounts: &'a str, device: &str) -> Option<&'a str> {
-    let mount = mounts.lines().find(|mount| mount.split(' ').nth(2) == Some(device))?;
-    mount.split_once(" - zfs ")?.1.split([' ', '/', '@']).next()
+fn zfs_pool(table: &[u8], device: &str) -> Option<String> {
+    let mount = mounts::parse(table).find(|mount| mount.device == device && mount.kind == "zfs")?;
+    mount.source.split(['/', '@']).next().map(String::from)
 }
 
 fn device_name(number: rustix::fs::Dev) -> String {
@@ -275,11 +276,11 @@ mod tests {
 
     #[test]
     fn the_datasets_of_a_pool_are_one_drive() {
-        let mounts = "36 1 0:52 / /tank rw shared:1 - zfs tank rw,xattr\n\
+        let mounts = b"36 1 0:52 / /tank rw shared:1 - zfs tank rw,xattr\n\
                       37 36 0:53 / /tank/a rw - zfs tank/a rw\n\
                       38 1 0:54 / /b rw - zfs other/x/b rw\n\
                       39 1 8:1 / / rw - ext4 /dev/sda1 rw";
         let pools = ["0:52", "0:53", "0:54", "8:1", "0:5"].map(|device| zfs_pool(mounts, device));
-        assert_eq!(pools, [Some("tank"), Some("tank"), Some("other"), None, None]);
+        assert_eq!(pools.each_ref().map(Option::as_deref), [Some("tank"), Some("tank"), Some("other"), None, None]);
     }
 }

@@ -1,5 +1,6 @@
 //! The memory that this process may use, and advice to the kernel about mappings.
 
+use crate::os::mounts::{self, MountEntry};
 use memmap2::{Advice, MmapMut, MmapRaw};
 use std::path::{Path, PathBuf};
 
@@ -56,18 +57,18 @@ pub fn wipe_in_forked_children(map: &mut MmapMut) -> bool {
 /// The lowest limit in the mounted hierarchies of cgroups, of version 1 and 2. `read` gives the text of a file.
 fn of_cgroups(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
     let groups = read(Path::new("/proc/self/cgroup"))?;
-    let mounts = read(Path::new("/proc/self/mountinfo"))?;
-    let directories = mounts.lines().flat_map(|mount| directories(mount, &groups).unwrap_or_default());
+    let table = read(Path::new("/proc/self/mountinfo"))?;
+    let directories =
+        mounts::parse(table.as_bytes()).flat_map(|mount| directories(&mount, &groups).unwrap_or_default());
     directories.filter_map(|directory| of_group(read, &directory)).min()
 }
 
-/// The directories of the process's group and of those above it, if the line of `mountinfo` mounts groups with limits.
-fn directories(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
+/// The directories of the process's group and of those above it, if the mount has groups with limits.
+fn directories(mount: &MountEntry, groups: &str) -> Option<Vec<PathBuf>> {
     let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
-    let (place, kind) = mount.split_once(" - ")?;
-    let is_version_2 = match kind.split(' ').collect::<Vec<_>>()[..] {
-        ["cgroup2", ..] => true,
-        ["cgroup", _, options] if has_memory(options) => false,
+    let is_version_2 = match &*mount.kind {
+        "cgroup2" => true,
+        "cgroup" if has_memory(&mount.options) => false,
         _ => return None,
     };
     let own = groups.lines().find_map(|line| {
@@ -75,12 +76,9 @@ fn directories(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
         let is_it = if is_version_2 { controllers.is_empty() } else { has_memory(controllers) };
         is_it.then_some(path)
     })?;
-    let mut fields = place.split(' ').skip(3).map(|field| field.replace(r"\040", " ").replace(r"\134", r"\"));
-    let root = fields.next()?;
-    let mount_point = PathBuf::from(fields.next()?);
     // A container may mount only its own part of the hierarchy.
-    let below = Path::new(own).strip_prefix(root).ok().filter(|below| !below.starts_with(".."))?;
-    Some(below.ancestors().map(|group| mount_point.join(group)).collect())
+    let below = Path::new(own).strip_prefix(&mount.root).ok().filter(|below| !below.starts_with(".."))?;
+    Some(below.ancestors().map(|group| mount.at.join(group)).collect())
 }
 
 /// The limit of one group. Above `memory.high` the kernel all but stops a process whose memory it cannot reclaim.

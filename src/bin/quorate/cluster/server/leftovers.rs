@@ -3,11 +3,10 @@
 
 use super::child::output;
 use crate::cluster::error::{ClusterError, at_path};
+use quorate::mounts::MountEntry;
 use rustix::mount::{UnmountFlags, unmount};
 use rustix::process::{Pid, Signal, kill_process};
-use std::ffi::OsString;
 use std::fs;
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -34,31 +33,13 @@ pub fn fuse_mounts() -> Result<Vec<FuseMount>, ClusterError> {
 
 fn parse_mounts(table: &[u8]) -> Vec<FuseMount> {
     let mut mounts: Vec<FuseMount> = Vec::new();
-    for line in table.split(|byte| *byte == b'\n') {
-        let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
-        let [_, _, device, _, at, rest @ ..] = &fields[..] else { continue };
-        let at = unescape(at);
+    for MountEntry { device, at, kind, source, .. } in quorate::mounts::parse(table) {
         mounts.retain(|earlier| earlier.at != at);
-        if let [.., b"-", b"fuse", source, _] = rest {
-            let connection = String::from_utf8_lossy(device).trim_start_matches("0:").into();
-            mounts.push(FuseMount { at, source: String::from_utf8_lossy(source).into(), connection });
+        if kind == "fuse" {
+            mounts.push(FuseMount { at, source, connection: device.trim_start_matches("0:").into() });
         }
     }
     mounts
-}
-
-/// The kernel writes spaces and the like as a backslash and three octal digits.
-fn unescape(mut field: &[u8]) -> PathBuf {
-    let mut bytes = Vec::new();
-    while let [first, rest @ ..] = field {
-        let (byte, rest) = match (first, rest) {
-            (b'\\', [a, b, c, rest @ ..]) => (((a & 3) << 6) | ((b & 7) << 3) | (c & 7), rest),
-            _ => (*first, rest),
-        };
-        bytes.push(byte);
-        field = rest;
-    }
-    OsString::from_vec(bytes).into()
 }
 
 impl FuseMount {

@@ -50,8 +50,8 @@ fn is_complete(status: &Value, serves: &[u32]) -> bool {
 }
 
 /// The mounts that these processes have made. The name of each mount point ends with the id of its process.
-fn mounts_of<'t>(table: &'t str, pids: &[u32]) -> Vec<&'t str> {
-    let points = table.lines().filter_map(|line| line.split(' ').nth(4));
+fn mounts_of(table: &[u8], pids: &[u32]) -> Vec<String> {
+    let points = quorate::mounts::parse(table).map(|mount| mount.at.display().to_string());
     points.filter(|point| pids.iter().any(|pid| point.ends_with(&format!("/files-{pid}")))).collect()
 }
 
@@ -184,7 +184,7 @@ impl TortureRound<'_> {
         while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG) {}
         let path = Path::new("/proc/self/mountinfo");
         let table = fs::read(path).map_err(at_path(path))?;
-        match &mounts_of(&String::from_utf8_lossy(&table), &self.processes.pids)[..] {
+        match &mounts_of(&table, &self.processes.pids)[..] {
             [] => Ok(()),
             left => Err(Breach::Heals.of(format!("these mounts are left: {}", left.join(", ")))),
         }
@@ -238,7 +238,7 @@ mod tests {
         assert!(is_found());
         drop(child);
         assert!(!is_found());
-        let table = "52 32 0:44 / /tmp/quorate-0-a/files-12 rw - fuse quorate-a rw\n";
+        let table = b"52 32 0:44 / /tmp/quorate-0-a/files-12 rw - fuse quorate-a rw\n";
         assert_eq!(mounts_of(table, &[3, 12]), ["/tmp/quorate-0-a/files-12"]);
         assert!(mounts_of(table, &[1, 2]).is_empty());
     }
