@@ -5,14 +5,22 @@
 
 pub(crate) mod file;
 pub(crate) mod file_system;
+#[cfg(any(test, quorate_posix, not(target_os = "linux")))]
 pub(crate) mod latch;
 pub(crate) mod lock;
+#[cfg(any(test, quorate_posix, not(target_os = "linux")))]
 pub(crate) mod memory;
+#[cfg(any(test, quorate_posix, not(target_os = "linux")))]
 pub(crate) mod process;
+#[cfg(any(test, quorate_posix, not(target_os = "linux")))]
 pub(crate) mod shared_memory;
+#[cfg(any(test, quorate_posix, not(target_os = "linux")))]
 pub(crate) mod socket;
+#[cfg(any(test, quorate_posix, not(all(target_os = "linux", feature = "io-uring"))))]
 pub(crate) mod uring;
+#[cfg(any(test, quorate_posix, not(target_os = "linux")))]
 pub(crate) mod wake;
+#[cfg(any(test, quorate_posix, not(target_os = "linux")))]
 pub(crate) mod watch;
 
 #[cfg_attr(target_vendor = "apple", path = "system_apple.rs")]

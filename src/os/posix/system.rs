@@ -8,6 +8,7 @@ pub use rustix::fs::{fdatasync as sync_data, fsync as sync_all};
 
 /// POSIX has no calls for these. Under Linux its own stand in for those of a Mac.
 #[cfg(target_os = "linux")]
+#[cfg_attr(not(any(test, quorate_posix)), allow(unused_imports, reason = "Linux does not fall back to `socket`"))]
 pub use crate::os::linux::{
     file::punch,
     file_system::{locality, name},
