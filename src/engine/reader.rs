@@ -14,7 +14,7 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::checkpoint::retention::Retention;
 use crate::engine::disk::file::reader_holds::LogHold;
-use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
+use crate::engine::disk::{Fleet, SlotDirs};
 use crate::engine::format::superblock::Superblock;
 use crate::engine::page::cache::{PageIndex, Pages};
 use crate::engine::page::views::{ReadPoint, Reads};
@@ -31,6 +31,7 @@ use crate::engine::recovery::{rescue, verify};
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::placement::Azs;
+use crate::engine::slot::sequential::SequentialSlots;
 use crate::engine::slot::side::condition_files;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::slot::{fork_backup, possible_gaps, superblock_io};
@@ -39,7 +40,6 @@ use crate::error::{CommitId, HistoryError, OpenError, ReadError, ReplaceError};
 use crate::health::Gap;
 use crate::health::condition::ConditionKind;
 use crate::health::verification::{LogRecord, Verification};
-use std::io;
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -82,33 +82,6 @@ enum ReaderSlots {
     #[cfg_attr(not(feature = "sim"), allow(dead_code, reason = "only the simulator constructs it"))]
     Simulated(SequentialSlots),
 }
-
-/// Simulated slots, which the calling thread reads one after the other.
-struct SequentialSlots(SlotDirs);
-
-impl Fleet for SequentialSlots {
-    fn each<T: Send + 'static>(
-        &self,
-        set: SlotSet,
-        call: impl Fn(Slot, &dyn SlotDir) -> io::Result<T> + Send + Sync + 'static,
-    ) -> [Option<io::Result<T>>; SLOTS] {
-        Slot::ALL.map(|slot| {
-            if !set.contains(slot) {
-                return None;
-            }
-            match self.0[slot.index()].as_deref() {
-                Some(dir) => Some(call(slot, dir)),
-                None => Some(Err(io::ErrorKind::NotFound.into())),
-            }
-        })
-    }
-
-    fn dirs(&self) -> SlotDirs {
-        self.0.clone()
-    }
-}
-
-impl VolumeAccess for SequentialSlots {}
 
 /// The maximum number of attempts to open a volume for reading while new writers keep taking it over.
 const TRIES: usize = 8;

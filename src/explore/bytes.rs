@@ -6,82 +6,51 @@ use super::files::{GEOMETRY, bytes_of, superblock, superblock_in};
 use super::moves::Move;
 use super::rules::{MoveLimits, Setting};
 use super::state::{BLOCK, ModelWorld, Phase, ProcessState, SearchState};
-use crate::base::lsn::{SLOTS, Slot, SlotSet};
-use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
+use crate::base::lsn::{Slot, SlotSet};
+use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::PLACE;
 use crate::engine::format::tail_file;
 use crate::engine::reader;
 use crate::engine::recovery::open;
-use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::job::{self, Job, JobOutput};
+use crate::engine::slot::sequential::SequentialSlots;
 use crate::engine::slot::{read_around, rejoin, slot_files};
-use crate::fuzzing::memory::{FileImage, MemoryDir, Slots};
 use crate::random::Random;
-use std::collections::BTreeMap;
-use std::io;
 
-/// Six slots in memory, of which the ones in the set can be reached.
-struct Reach(Slots, SlotSet);
-
-impl Fleet for Reach {
-    fn each<T: Send + 'static>(
-        &self,
-        set: SlotSet,
-        call: impl Fn(Slot, &dyn SlotDir) -> io::Result<T> + Send + Sync + 'static,
-    ) -> [Option<io::Result<T>>; SLOTS] {
-        let missing = || Err(io::ErrorKind::NotFound.into());
-        Slot::ALL.map(|slot| {
-            let dir = &self.0.0[slot.index()];
-            set.contains(slot).then(|| if self.1.contains(slot) { call(slot, &**dir) } else { missing() })
-        })
-    }
-
-    fn dirs(&self) -> SlotDirs {
-        self.0.dirs()
-    }
-}
-
-impl VolumeAccess for Reach {}
-
-/// A slot's files.
-fn files(world: &ModelWorld, disk: &ModelDisk, slot: Slot) -> BTreeMap<FileName, FileImage> {
-    let mut files = BTreeMap::new();
-    let file = |bytes: Vec<u8>| FileImage { len: bytes.len() as u64, bytes };
+/// Writes a slot's files into `dir`.
+fn write_files(world: &ModelWorld, disk: &ModelDisk, slot: Slot, dir: &dyn SlotDir) {
+    let write = |name, offset, bytes: &[u8]| dir.write_at(name, offset, bytes).unwrap();
     let block = |held: GroupState| bytes_of(world, held, BLOCK as usize);
     for n in (0..32).filter(|n| disk.claims >> n & 1 == 1) {
-        files.insert(FileName::Claim(n), FileImage::default());
+        write(FileName::Claim(n), 0, &[]);
     }
     for epoch in &disk.supers {
         // Only a history too long for a superblock fails, and a search has a few epochs.
         let place = superblock_in(world, epoch, slot).map_or(vec![0; PLACE], |s| s.encode().unwrap());
-        files.insert(FileName::Epoch(world.number(epoch.by)), file([&place[..], &place[..]].concat()));
+        write(FileName::Epoch(world.number(epoch.by)), 0, &[&place[..], &place[..]].concat());
     }
     for t in &disk.tails {
         let groups: Vec<_> = t.groups.iter().map(|g| (world.group(*g).begin, block(GroupState::Whole(*g)))).collect();
-        files.insert(FileName::Tail(world.number(t.by)), file(tail_file::encode(GEOMETRY.volume, &groups).unwrap()));
+        write(FileName::Tail(world.number(t.by)), 0, &tail_file::encode(GEOMETRY.volume, &groups).unwrap());
     }
     if disk.segment {
-        files.insert(FileName::Segment(0), file(vec![0; BLOCK as usize]));
+        dir.allocate(FileName::Segment(0), 0, BLOCK).unwrap();
     }
     for cell in disk.log.iter().filter(|cell| cell.visible() != GroupState::Nothing) {
-        let bytes = block(cell.visible());
         let (name, offset) = FileName::segment_of(cell.at, GEOMETRY.pg_size);
-        let all: &mut FileImage = files.entry(name).or_default();
-        let end = offset as usize + bytes.len();
-        all.bytes.resize(all.bytes.len().max(end), 0);
-        all.bytes[offset as usize..end].copy_from_slice(&bytes);
-        all.len = all.len.max(end as u64);
+        write(name, offset, &block(cell.visible()));
     }
-    files
 }
 
-fn fleet(state: &SearchState, reach: SlotSet) -> Reach {
-    let slots = Slots::default();
+/// The state's slots, of which those in `reach` can be reached.
+fn fleet(state: &SearchState, reach: SlotSet) -> SequentialSlots {
+    let mut slots = SequentialSlots::in_memory();
     for slot in Slot::ALL {
-        *slots.0[slot.index()].0.lock() = files(&state.world, &state.slot(slot).disk, slot);
+        write_files(&state.world, &state.slot(slot).disk, slot, slots.dir(slot));
+        slots.0[slot.index()].take_if(|_| !reach.contains(slot));
     }
-    Reach(slots, reach)
+    slots
 }
 
 /// The names of a slot's files, except for segments, and what its superblocks and tail files say.
@@ -145,7 +114,7 @@ fn compare_job(state: &SearchState, m: Move, setting: &Setting) -> bool {
         }
     };
     let world = fleet(state, SlotSet::ALL);
-    let dir = &*world.0.0[slot.index()];
+    let dir = world.dir(slot);
     let verified = match job::run(dir, job) {
         Ok(JobOutput::Rejoined(r)) => Some(r.verified),
         _ => None,
@@ -154,13 +123,16 @@ fn compare_job(state: &SearchState, m: Move, setting: &Setting) -> bool {
         assert_eq!(verified, r.verified[slot.index()], "{state:#?}");
     }
     let after = fleet(&ours, SlotSet::ALL);
-    let theirs = &*after.0.0[slot.index()];
+    let theirs = after.dir(slot);
     assert_eq!(contents(dir), contents(theirs), "{m:?}: {state:#?}");
-    let log = |dir: &MemoryDir| {
-        let mut all = dir.0.lock().clone();
-        all.retain(|name, file| matches!(name, FileName::Segment(_)) && file.bytes.iter().any(|b| *b != 0));
-        let trim = |bytes: &[u8]| bytes[..=bytes.iter().rposition(|b| *b != 0).unwrap()].to_vec();
-        all.into_iter().map(|(name, file)| (name, trim(&file.bytes))).collect::<Vec<_>>()
+    let log = |dir: &dyn SlotDir| {
+        let trimmed = |name| {
+            let mut bytes = dir.read(name, 0, usize::MAX).unwrap();
+            bytes.truncate(bytes.iter().rposition(|b| *b != 0)? + 1);
+            Some((name, bytes))
+        };
+        let segments = dir.list().unwrap().into_iter().filter(|name| matches!(name, FileName::Segment(_)));
+        Vec::from_iter(segments.filter_map(trimmed))
     };
     assert!(log(dir) == log(theirs), "{m:?}: {state:#?}");
     true
@@ -198,10 +170,10 @@ fn compare_opening(state: &SearchState, reach: SlotSet, setting: &Setting) -> bo
         (Err(_), ProcessState::Gone) => (),
         (real, _) => panic!("{reach:?}: {:?}: {state:#?}", real.as_ref().map(|r| r.number)),
     }
-    let opened = fleet(&ours, reach);
+    let (before, opened) = (fleet(state, SlotSet::ALL), fleet(&ours, SlotSet::ALL));
     for slot in Slot::ALL {
-        let real = contents(&*world.0.0[slot.index()]);
-        let ours = contents(&*opened.0.0[slot.index()]);
+        let real = contents(if reach.contains(slot) { &world } else { &before }.dir(slot));
+        let ours = contents(opened.dir(slot));
         assert_eq!(real, ours, "{slot}, {reach:?}: {state:#?}");
     }
     real.is_ok()

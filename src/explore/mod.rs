@@ -17,7 +17,7 @@
 //! The scenarios whose names begin with "bucket" explore who owns a backup (`ownership`).
 
 mod branches;
-#[cfg(all(test, feature = "fuzzing"))]
+#[cfg(test)]
 mod bytes;
 mod describe;
 mod disk;

@@ -1,16 +1,17 @@
 //! A volume in memory and in one thread, for `benches/instructions.rs` and the targets of journals: the same calls
 //! always take the same instructions.
 
-use super::memory::{MemoryDir, Slots};
 use crate::base::locks::Mutex;
-use crate::base::lsn::{Lsn, Slot};
-use crate::engine::disk::{Fleet, SlotDir};
+use crate::base::lsn::{Lsn, SLOTS, Slot};
+use crate::engine::disk::memory_files::MemoryFiles;
+use crate::engine::disk::{Fleet, TemporaryDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{Durability, Geometry};
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::recovery::open;
 use crate::engine::slot::earlier_writes::EarlierWriters;
 use crate::engine::slot::job;
+use crate::engine::slot::sequential::SequentialSlots;
 use crate::engine::slot::writer_disk::{Completion, LogWrite, WriterDisk};
 use crate::engine::writer::Writer;
 use crate::engine::writer::clock::{Driver, VolumeClock};
@@ -23,7 +24,8 @@ use std::time::Duration;
 
 /// Six slots in memory, with a volume that is opened again and again.
 pub struct Alone {
-    slots: Arc<Slots>,
+    files: [Arc<MemoryFiles>; SLOTS],
+    slots: Arc<SequentialSlots>,
     options: Options,
 }
 
@@ -43,7 +45,7 @@ impl EarlierWriters for Closed {
 impl Alone {
     /// Creates a volume, and closes it.
     pub fn new(options: Options) -> Alone {
-        let alone = Alone { slots: Arc::default(), options };
+        let alone = Alone::on(Default::default(), options);
         let id = uuid::Uuid::from_u128(7);
         let Options { page_size, pg_size, .. } = alone.options;
         let geometry = Geometry { volume: id, log: id, page_size, block_size: 4096, pg_size, is_fork: false };
@@ -56,8 +58,11 @@ impl Alone {
 
     /// A second volume with the same files.
     pub(super) fn copy(&self) -> Alone {
-        let dirs = self.slots.0.each_ref().map(|dir| Arc::new(MemoryDir(Mutex::new(dir.0.lock().clone()))));
-        Alone { slots: Arc::new(Slots(dirs)), options: self.options.clone() }
+        Alone::on(self.files.each_ref().map(|files| Arc::new(files.copy())), self.options.clone())
+    }
+
+    fn on(files: [Arc<MemoryFiles>; SLOTS], options: Options) -> Alone {
+        Alone { slots: Arc::new(SequentialSlots(files.clone().map(|files| Some(files as _)))), files, options }
     }
 
     /// Opens the volume.
@@ -73,7 +78,7 @@ impl Alone {
 
     /// Replaces the slot's disk by a blank one.
     pub fn blank(&self, slot: usize) {
-        self.slots.0[slot].0.lock().clear();
+        self.files[slot].clear();
     }
 
     fn stand_up(&self, opened: open::Opened) -> (OpenVolume, Background) {
@@ -117,7 +122,7 @@ struct JobQueue {
 /// The writer's disks. A write is durable at once.
 #[derive(Clone)]
 struct MemoryDisks {
-    slots: Arc<Slots>,
+    slots: Arc<SequentialSlots>,
     pg_size: u64,
     queue: Arc<Mutex<JobQueue>>,
 }
@@ -125,7 +130,7 @@ struct MemoryDisks {
 impl WriterDisk for MemoryDisks {
     fn write(&mut self, LogWrite { slot, from, to, frame, .. }: LogWrite) {
         let (name, offset) = FileName::segment_of(from, self.pg_size);
-        let write = |bytes: &[u8]| self.slots.0[slot.index()].write_at(name, offset, bytes);
+        let write = |bytes: &[u8]| self.slots.dir(slot).write_at(name, offset, bytes);
         // SAFETY: the engine sees the range published before it asks for the write.
         #[allow(unsafe_code)]
         let result = unsafe { frame.read(from, (to - from) as usize, write) };
@@ -180,7 +185,7 @@ impl Driver for StepWorkers {
             }
             for (slot, job) in jobs {
                 let kind = job.kind();
-                let output = job::run(&*self.disks.slots.0[slot.index()], job);
+                let output = job::run(self.disks.slots.dir(slot), job);
                 self.disks.queue.lock().done.push(Completion::Job { slot, kind, output });
             }
         }

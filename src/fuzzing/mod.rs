@@ -12,7 +12,6 @@ mod bucket;
 mod codec;
 mod fragments;
 mod journal;
-pub(crate) mod memory;
 mod tails;
 mod tree;
 

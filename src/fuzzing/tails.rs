@@ -1,6 +1,5 @@
 //! The target `tails`: opens a volume whose segments, superblocks and tail files were damaged by arbitrary edits.
 
-use super::memory::{FileImage, Slots};
 use super::{FuzzDirectory, PAGE, fix_checksum, options};
 use crate::base::clock;
 use crate::engine::disk::Fleet;
@@ -14,6 +13,7 @@ use crate::engine::page::views::Reads;
 use crate::engine::reader;
 use crate::engine::recovery::open::{self, Recovered};
 use crate::engine::recovery::redo::redo_map;
+use crate::engine::slot::sequential::SequentialSlots;
 use crate::{CommitId, Lsn, PageId, Slot, View, Volume};
 use arbitrary::Unstructured;
 use std::collections::BTreeMap;
@@ -107,6 +107,13 @@ fn on_files(image: &SlotImages) {
     }
 }
 
+/// A file's length, and its bytes up to the last one that is not zero.
+#[derive(Clone, Default)]
+struct FileImage {
+    bytes: Vec<u8>,
+    len: u64,
+}
+
 /// The files of all six slots.
 #[derive(Clone)]
 struct SlotImages(Vec<BTreeMap<String, FileImage>>);
@@ -131,11 +138,12 @@ impl SlotImages {
         SlotImages(Slot::ALL.map(slot).to_vec())
     }
 
-    fn in_memory(&self) -> Slots {
-        let slots = Slots::default();
-        for (files, slot) in self.0.iter().zip(&slots.0) {
-            let named = files.iter().filter_map(|(name, contents)| Some((FileName::parse(name)?, contents.clone())));
-            slot.0.lock().extend(named);
+    fn in_memory(&self) -> SequentialSlots {
+        let slots = SequentialSlots::in_memory();
+        for (files, dir) in self.0.iter().zip(slots.0.iter().flatten()) {
+            for (name, image) in files.iter().filter_map(|(name, image)| Some((FileName::parse(name)?, image))) {
+                dir.write_at(name, 0, &image.bytes).and_then(|()| dir.allocate(name, 0, image.len)).unwrap();
+            }
         }
         slots
     }
@@ -315,7 +323,7 @@ fn read_pages(view: &View) {
     }
 }
 
-fn read_recovered(slots: &Slots, r: &Recovered) {
+fn read_recovered(slots: &SequentialSlots, r: &Recovered) {
     let (settled, _) = reader::settled(slots, r);
     assert!(settled <= r.log_end.end);
     let map = redo_map(r, settled, settled);

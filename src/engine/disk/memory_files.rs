@@ -18,13 +18,20 @@ const ZEROS: [u8; 128] = [0; 128];
 pub(crate) struct MemoryFiles(RwLock<BTreeMap<FileName, SparseFile>>);
 
 /// A file that takes memory only for what was written.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct SparseFile {
     /// The stored blocks, by block number. Bytes that are not stored are zeros.
     blocks: BTreeMap<u64, Box<[u8]>>,
     len: u64,
     /// The total size of the stored blocks, in bytes.
     held: u64,
+}
+
+#[cfg(feature = "fuzzing")]
+impl MemoryFiles {
+    pub fn copy(&self) -> MemoryFiles {
+        MemoryFiles(RwLock::new(self.0.read().clone()))
+    }
 }
 
 impl TemporaryDir for MemoryFiles {
@@ -83,9 +90,15 @@ impl SparseFile {
     /// Writes `bytes` at offset `at` of the block `number`. They must fit into that block.
     fn change(&mut self, number: u64, at: usize, bytes: &[u8]) {
         let old = self.blocks.remove(&number).unwrap_or_default();
-        let mut block = [0; BLOCK];
-        block[..old.len()].copy_from_slice(&old);
-        block[at..at + bytes.len()].copy_from_slice(bytes);
+        let mut merged;
+        let block = if bytes.len() == BLOCK {
+            bytes
+        } else {
+            merged = [0; BLOCK];
+            merged[..old.len()].copy_from_slice(&old);
+            merged[at..at + bytes.len()].copy_from_slice(bytes);
+            &merged
+        };
         let kept = block.chunks(ZEROS.len()).rposition(|piece| piece != ZEROS).map_or(0, |last| last + 1);
         let new = &block[..kept * ZEROS.len()];
         self.held = self.held + new.len() as u64 - old.len() as u64;

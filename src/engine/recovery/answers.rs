@@ -52,25 +52,29 @@ pub fn too_few<T>(what: &str, answers: Answers<T>, survey: Option<&Survey>) -> O
     OpenError::Quorum { what: what.into(), slots: SlotFaults(faults) }
 }
 
-#[cfg(all(test, feature = "fuzzing"))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::engine::format::file_name::FileName;
-    use crate::fuzzing::memory::Slots;
+    use crate::engine::slot::sequential::SequentialSlots;
 
     #[test]
     fn all_reserves_go_only_if_that_can_make_a_quorum() {
         // The numbers of full slots and of failed ones, whether the reserves stay, and the slots that succeed.
         for (full, failed, stay, done) in [(2, 0, true, 4), (3, 0, false, 6), (1, 2, false, 4), (1, 3, true, 2)] {
-            let slots = Slots::default();
-            slots.0.iter().for_each(|dir| dir.create_new(FileName::Reserve).unwrap());
+            let slots = SequentialSlots::in_memory();
+            slots.0.iter().flatten().for_each(|dir| dir.create_new(FileName::Reserve).unwrap());
             let answers = each_with_reserve(&slots, SlotSet::ALL, move |slot: Slot, dir| match slot.index() {
                 i if i < full && dir.list()?.contains(&FileName::Reserve) => Err(io::ErrorKind::StorageFull.into()),
                 i if (full..full + failed).contains(&i) => Err(io::ErrorKind::NotFound.into()),
                 _ => Ok(()),
             });
             assert_eq!(succeeded(&answers).len(), done, "{full} full, {failed} failed");
-            assert_eq!(slots.0[5].list().unwrap().contains(&FileName::Reserve), stay, "{full} full, {failed} failed");
+            assert_eq!(
+                slots.dir(Slot(5)).list().unwrap().contains(&FileName::Reserve),
+                stay,
+                "{full} full, {failed} failed"
+            );
         }
     }
 }

@@ -289,18 +289,17 @@ fn decision_before_tail<F: Fleet>(
     Ok(opened)
 }
 
-#[cfg(all(test, feature = "fuzzing"))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::config::options::Options;
-    use crate::engine::disk::SlotDir;
     use crate::engine::format::file_name::FileName;
     use crate::engine::format::superblock::Durability;
-    use crate::fuzzing::memory::Slots;
+    use crate::engine::slot::sequential::SequentialSlots;
 
     #[test]
     fn openers_that_die_after_their_decision_leave_a_bounded_number_of_files() {
-        let (slots, id) = (Slots::default(), uuid::Uuid::from_u128(7));
+        let (slots, id) = (SequentialSlots::in_memory(), uuid::Uuid::from_u128(7));
         let Options { page_size, pg_size, .. } = Options::default();
         create(
             &slots,
@@ -310,7 +309,7 @@ mod tests {
         .unwrap();
         for _ in 0..12 {
             open(&slots, |_| Ok(())).unwrap();
-            for dir in &slots.0 {
+            for dir in slots.0.iter().flatten() {
                 let names = dir.list().unwrap();
                 assert!(names.iter().filter(|name| matches!(name, FileName::Epoch(_))).count() <= 3, "{names:?}");
             }

@@ -40,6 +40,7 @@ pub(crate) mod reflink;
 pub(crate) mod rejoin;
 pub(crate) mod replace;
 pub(crate) mod reserve;
+pub(crate) mod sequential;
 pub(crate) mod set_aside;
 pub(crate) mod shared_flush;
 pub(crate) mod side;
