@@ -48,10 +48,11 @@ impl WrittenBytes {
     pub fn with<R>(&self, f: impl FnOnce(&[u8]) -> R) -> R {
         match self {
             WrittenBytes::Own(bytes) => f(bytes),
-            // SAFETY: the range was sealed and published before the writer handed it out, and the frame is held.
-            #[allow(unsafe_code)]
             WrittenBytes::Frame { address, len, .. } => {
-                f(unsafe { std::slice::from_raw_parts(*address as *const u8, *len) })
+                // SAFETY: the range was sealed and published before the writer handed it out, and the frame is held.
+                #[allow(unsafe_code)]
+                let bytes = unsafe { std::slice::from_raw_parts(*address as *const u8, *len) };
+                f(bytes)
             }
         }
     }
