@@ -21,8 +21,9 @@ use crate::engine::slot::side::{backup_files, condition_files, inventory_file};
 use crate::error::{ErrorKind, OpenError};
 use std::time::Duration;
 
-/// The longest wait for buckets whose answer decides whether the backup ends.
-const ANSWER_MAX: Duration = Duration::from_secs(20);
+/// The longest wait for buckets whose answer decides whether the backup ends. A volume that was copied to its place
+/// may first search a file system for its original, which can take two minutes.
+const ANSWER_MAX: Duration = Duration::from_secs(180);
 
 /// Permanently disables the backup of a volume and its forks: their writers no longer keep log for it, or wait for it. The
 /// bucket keeps the backup, and its standbys refuse a promotion from now on. Returns false if there was no backup.
@@ -30,9 +31,9 @@ const ANSWER_MAX: Duration = Duration::from_secs(20);
 /// If the bucket has no URL, pass its backup in `options`.
 ///
 /// # Errors
-/// The bucket, or a [former one](crate::BackupHealth::former_buckets), does not answer within 20 s or has lost the backup.
-/// The backup then goes on, and only [`force_stop`] ends it. The volume's directories cannot be changed, or its running writer
-/// refuses because it ships the log itself. Or a standby has replaced the volume, which is then fenced.
+/// The bucket, or a [former one](crate::BackupHealth::former_buckets), does not answer within three minutes or has lost the backup.
+/// The backup then goes on, and only [`force_stop`] ends it. The backup is running, in the writer or in another
+/// process. The volume's directories cannot be changed. Or a standby has replaced the volume, which is then fenced.
 pub fn stop(at: impl Into<Placement>, options: &Options) -> Result<bool, BackupError> {
     end(&at.into(), options, false)
 }
@@ -52,6 +53,10 @@ fn end(at: &Placement, options: &Options, is_forced: bool) -> BackupResult<bool>
     let has_backup = azs.backup.note.is_some();
     if has_backup {
         ask_writer::<()>(&azs, &Request::CheckBackupMayEnd)?;
+    }
+    if condition_files::is_backup_running(&azs) {
+        let why = "the backup is running, and would go on: first end the program or the command that runs it";
+        return Err(OpenError::of_kind(ErrorKind::Invalid, why).into());
     }
     let untold = tell_standbys(&azs, options, has_backup && !is_forced && azs.backup.fence.is_none())?;
     if has_backup {
@@ -86,35 +91,40 @@ fn tell_standbys(azs: &Azs, options: &Options, needs_all: bool) -> BackupResult<
     // The present bucket is the last, so that its standbys stay usable after a refusal.
     let is_present = |former: &FormerBucket| azs.backup.note.as_ref().is_some_and(|note| note.bucket == former.bucket);
     let (present, earlier): (Vec<_>, Vec<_>) = end.untold.iter().cloned().partition(is_present);
-    for buckets in [earlier, present] {
-        for (former, state) in departure.announce(&buckets, timeout).answers(true) {
+    let fence = |former: FormerBucket| -> BackupResult<Vec<FormerBucket>> {
+        let bucket = departure.open(&former)?;
+        let note = BackupNote { is_fenced: true, written_us: micros_of(wall_now()), ..former.note() };
+        former_writer::fence_all(&root, &bucket, options)?;
+        backup_files::write(azs, &note)?;
+        tell_writer(azs, Some(&note))?;
+        Err(note.fenced().into())
+    };
+    for (buckets, later) in [(&earlier, &present[..]), (&present, &[])] {
+        let requests = departure.announce(buckets, timeout);
+        for (former, state) in requests.answers(true) {
             end.untold.retain(|other| *other != former);
             if state == FormerState::Replaced && azs.backup.fence.is_none() {
-                let bucket = departure.open(&former)?;
-                let fence = BackupNote { is_fenced: true, written_us: micros_of(wall_now()), ..former.note() };
-                former_writer::fence_all(&root, &bucket, options)?;
-                backup_files::write(azs, &fence)?;
-                tell_writer(azs, Some(&fence))?;
-                return Err(fence.fenced().into());
+                return fence(former);
             }
         }
         if let Some(silent) = buckets.iter().find(|former| needs_all && end.untold.contains(former)) {
-            return Err(refusal(silent, departure.open(silent).is_ok()));
+            let refusal = refusal(silent, requests.failure_of(silent), departure.open(silent).is_ok());
+            return departure.replaced_in(later).map_or(Err(refusal), fence);
         }
     }
     Ok(end.untold)
 }
 
-fn refusal(FormerBucket { bucket, .. }: &FormerBucket, was_asked: bool) -> BackupError {
-    let (kind, cause) = match was_asked {
-        true => (ErrorKind::Unavailable, "does not answer, or no longer has the backup; try again once it is back"),
-        false => {
-            (ErrorKind::Invalid, "has no URL that this program can open; call `backup::stop` with it in the options")
-        }
+fn refusal(FormerBucket { bucket, .. }: &FormerBucket, failure: Option<BackupError>, can_open: bool) -> BackupError {
+    let (kind, cause) = match failure {
+        Some(error) => (ErrorKind::Unavailable, error.to_string()),
+        None if can_open => (ErrorKind::Unavailable, "it has not answered in time".into()),
+        None => (ErrorKind::Invalid, "this program cannot open it by that name; pass it to `backup::stop`".into()),
     };
     let why = format!(
-        "the backup was not stopped, because a standby could then be promoted beside this volume: {bucket} {cause}. If it \
-         is gone for good, retire its standbys and run `quorate backup stop --force` (`backup::force_stop`)"
+        "the backup was not stopped, because the standbys of {bucket} cannot be told, and one could be promoted beside this \
+         volume ({cause}). If the bucket is gone for good, retire its standbys and run `quorate backup stop --force` \
+         (`backup::force_stop`)"
     );
     OpenError::of_kind(kind, why).into()
 }

@@ -435,11 +435,11 @@ fn a_refused_stop_leaves_the_backup_and_its_standbys_as_they_were() {
     let (db, second) = (at("db"), format!("file://{}", at("second")));
     let writer = quorate::Volume::open(&db, &Default::default()).unwrap();
     while_away(&at("bucket"), || {
-        refuses(&["backup", "stop", &db], &[&url, "does not answer", "--force"]);
+        refuses(&["backup", "stop", &db], &[&url, "cannot be told", "--force"]);
         assert_eq!(writer.health().backup.unwrap().bucket, url);
         ok(&["backup", "run", &db, &second, "--once"]);
         ok(&["follow", &at("near"), "--from", &second, "--once"]);
-        refuses(&["backup", "stop", &db], &[&url, "does not answer"]);
+        refuses(&["backup", "stop", &db], &[&url, "cannot be told"]);
     });
     assert_eq!(writer.health().backup.unwrap().former_buckets, [url]);
     writer.close().unwrap();
@@ -448,7 +448,25 @@ fn a_refused_stop_leaves_the_backup_and_its_standbys_as_they_were() {
     let shipping = quorate::Volume::open(&db, &quorate::Options::default().backup(backup)).unwrap();
     refuses(&["backup", "stop", &db, "--force"], &["ships the log itself"]);
     shipping.close().unwrap();
+    let running = Child::spawn(&mut command(&["backup", "run", &db, &second, "--rpo", "1s"]));
+    ok(&["put", &db, "t", "k", "later"]);
+    until(|| value(&[&second]) == "later");
+    refuses(&["backup", "stop", &db, "--force"], &["the backup is running"]);
+    drop(running);
     ok(&["promote", &at("near")]);
+}
+
+#[test]
+fn a_stop_that_a_former_bucket_prevents_still_fences_a_replaced_primary() {
+    let (_dir, _, at) = sites();
+    let (db, second) = (at("db"), format!("file://{}", at("second")));
+    while_away(&at("bucket"), || {
+        ok(&["backup", "run", &db, &second, "--once"]);
+        ok(&["follow", &at("near"), "--from", &second, "--once"]);
+        ok(&["promote", &at("near")]);
+        refuses(&["backup", "stop", &db], &["demoted", &second]);
+    });
+    refuses(&["put", &db, "t", "k", "lost"], &["demoted", &second]);
 }
 
 #[test]
@@ -478,7 +496,7 @@ fn a_bucket_without_a_url_is_left_only_once_its_standbys_are_told() {
         refuses(&["backup", "stop", text(&db)], &[second, "--force"]);
         let empty = with(Backup::to(Bucket::new(second, quorate::sim::SimulatedStore::new(2))));
         let refusal = quorate::backup::stop(&db, &empty).unwrap_err().to_string();
-        assert!(refusal.contains("no longer has the backup"), "{refusal}");
+        assert!(refusal.contains("has no backup"), "{refusal}");
         if is_gone {
             assert!(quorate::backup::force_stop(&db, &Options::default()).unwrap());
         } else {

@@ -22,6 +22,8 @@ class World:
         self.processes = []
         # A volume has got its key after its creation, so it and its copies may have plain pages.
         self.has_late_key = False
+        # A stored volume knows its bucket by a path that is gone, so it and its successors cannot tell the standbys there.
+        self.has_moved_bucket = False
         self.key_files = {}
         # Every state that a check has seen.
         self.states = []

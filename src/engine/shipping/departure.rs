@@ -51,6 +51,8 @@ pub enum FormerState {
 /// Requests to former buckets, each on a thread of its own. They are repeated until this is dropped.
 pub struct FormerRequests {
     answers: Receiver<(FormerBucket, FormerState)>,
+    /// The name of each bucket whose first try has failed, and the error.
+    failures: Receiver<(String, BackupError)>,
     /// Is disconnected once each bucket was tried.
     tried: Receiver<()>,
     deadline: Instant,
@@ -64,6 +66,11 @@ impl FormerRequests {
             _ = self.tried.recv_timeout(self.deadline.saturating_duration_since(clock::now()));
         }
         self.answers.try_iter().collect()
+    }
+
+    /// The error of the first try of a bucket, if that has ended. Discards the errors of other buckets.
+    pub fn failure_of(&self, former: &FormerBucket) -> Option<BackupError> {
+        self.failures.try_iter().find(|(bucket, _)| *bucket == former.bucket).map(|(_, error)| error)
     }
 }
 
@@ -90,19 +97,20 @@ impl Departure {
         request: fn(&Departure, &Calls, u64) -> BackupResult<FormerState>,
     ) -> FormerRequests {
         let ((reply, answers), (trying, tried)) = (crossbeam_channel::unbounded(), crossbeam_channel::bounded(0));
+        let (failed, failures) = crossbeam_channel::unbounded();
         let (_stop, stopped) = crossbeam_channel::bounded::<()>(0);
         for former in former.iter().cloned() {
             let (own, reply, stopped, mut trying) =
-                (self.clone(), reply.clone(), stopped.clone(), Some(trying.clone()));
+                (self.clone(), reply.clone(), stopped.clone(), Some((trying.clone(), failed.clone())));
             let work = move || {
                 let (Ok(bucket), mut pauses) = (own.open(&former), RETRIES) else { return };
                 loop {
-                    if let Ok(state) = request(&own, &Calls(bucket.clone()), former.term) {
-                        // The caller may have stopped waiting.
-                        _ = reply.send((former, state));
-                        return;
+                    // The caller may have stopped waiting, so no send needs to succeed.
+                    match (request(&own, &Calls(bucket.clone()), former.term), trying.take()) {
+                        (Ok(state), _trying) => return drop(reply.send((former, state))),
+                        (Err(error), Some((_trying, failed))) => drop(failed.send((former.bucket.clone(), error))),
+                        (Err(_), None) => (),
                     }
-                    drop::<Option<Sender<()>>>(trying.take());
                     if stopped.recv_timeout(pauses.advance()) != Err(RecvTimeoutError::Timeout) {
                         return;
                     }
@@ -111,7 +119,7 @@ impl Departure {
             // A bucket without an answer stays in the note, whatever the cause, and the next shipper tries it again.
             drop(start_thread("quorate-leave", 1 << 20, Duration::ZERO, work));
         }
-        FormerRequests { answers, tried, deadline: clock::now() + timeout, _stop }
+        FormerRequests { answers, failures, tried, deadline: clock::now() + timeout, _stop }
     }
 
     /// The state of a bucket in which the volume has last owned `term`, once it is told, and its newest lineage.

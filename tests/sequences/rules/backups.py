@@ -99,6 +99,7 @@ def backup_stop(call):
     call.needs_writer()
     call.destroys()
     call.may_fail_if(backups or not call.family.peer)
+    call.may_fail_if(call.world.has_moved_bucket and "--force" not in call.flags)
     call.run(call.path)
     call.world.end(backups)
     if call.family.role == "primary":

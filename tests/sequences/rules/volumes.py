@@ -69,6 +69,7 @@ def later_release(call, release, kind, end):
     """tests/vectors/commands/write.sh tells what these hold."""
     world = call.world
     family = extract(call, f"commands/{release}/{kind}.tar.gz", f"mv {end} a && mv bucket x")
+    world.has_moved_bucket = True
     monday = State({"notes": {"key": "first"}}, {"numbers": NUMBERS})
     family.volumes[""] = Volume(State({"notes": {"key": "third"}}, {"numbers": NUMBERS, "app.db": ["closed"]}), {"monday": monday})
     if kind == "encrypted":
