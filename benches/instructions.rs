@@ -158,11 +158,20 @@ fn count(name: &str) -> Result<u64, String> {
     // Callgrind counts `rep movsb` as one instruction for each byte, which would hide all other costs.
     let no_rep = "glibc.cpu.x86_rep_movsb_threshold=0x40000000:glibc.cpu.x86_rep_stosb_threshold=0x40000000";
     valgrind.env("GLIBC_TUNABLES", no_rep);
-    valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null", "--toggle-collect=*measured*"]);
+    let dir = tempfile::tempdir().map_err(|e| e.to_string())?;
+    valgrind.current_dir(&dir).args(["--tool=callgrind", "--callgrind-out-file=counts"]);
+    // The second dump has the counts of the measured call. Callgrind 3.19 confuses patterns, so all names are complete.
+    valgrind.args(
+        ["dump-before", "toggle-collect", "dump-after"].map(|option| format!("--{option}=instructions::measured")),
+    );
+    // The slots in memory stand for disks, so counting pauses while they read and write.
+    let slot = "<quorate::engine::disk::memory_files::MemoryFiles as quorate::engine::disk::SlotDir>";
+    valgrind.args(["read", "write_at"].map(|call| format!("--toggle-collect={slot}::{call}")));
     let output = valgrind.arg(own).args(["--path", name]).output();
     let output = output.map_err(|e| format!("cannot run valgrind ({e}): install it, as `.ci/run` does"))?;
     let told = String::from_utf8_lossy(&output.stderr);
-    let counted = told.lines().find_map(|l| l.split_once("Collected :")).and_then(|(_, n)| n.trim().parse().ok());
+    let dump = std::fs::read_to_string(dir.path().join("counts.2")).map_err(|e| format!("{name}: {e}: {told}"))?;
+    let counted = dump.lines().find_map(|line| line.strip_prefix("totals: ")?.parse().ok());
     match counted {
         Some(counted) if output.status.success() && counted > 0 => Ok(counted),
         _ => Err(format!("{name}: callgrind reported no count: {told}")),
