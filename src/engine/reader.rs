@@ -29,7 +29,6 @@ use crate::engine::recovery::open::{Recovered, fence_check, recover};
 use crate::engine::recovery::redo::redo_map;
 use crate::engine::recovery::{rescue, verify};
 use crate::engine::seal::keyring::Keyring;
-use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::sequential::SequentialSlots;
 use crate::engine::slot::side::condition_files;
@@ -265,7 +264,7 @@ impl ReadOnlyVolume {
 
     /// Opens a volume on simulated disks for reading.
     #[cfg(feature = "sim")]
-    pub(crate) fn simulated<F: VolumeAccess>(
+    pub(crate) fn simulated<F: crate::engine::slot::access::VolumeAccess>(
         fleet: &F,
         recovered: Recovered,
         options: &Options,

@@ -16,7 +16,6 @@ pub(crate) mod process;
 pub(crate) mod shared_memory;
 #[cfg(any(test, quorate_posix, not(target_os = "linux")))]
 pub(crate) mod socket;
-#[cfg(any(test, quorate_posix, not(all(target_os = "linux", feature = "io-uring"))))]
 pub(crate) mod uring;
 #[cfg(any(test, quorate_posix, not(target_os = "linux")))]
 pub(crate) mod wake;
