@@ -286,7 +286,8 @@ fn a_later_run_keeps_states_as_long_as_the_last_one_did() {
 fn a_volume_that_has_shipped_to_another_bucket_meanwhile_is_fenced_all_the_same() {
     let site = Site::new(44);
     site.create("a").close().unwrap();
-    site.ship("a", &Backup::to(quorate::backup::Bucket::directory(site.dir("usb")).unwrap()).anew(true)).unwrap();
+    quorate::backup::force_stop(site.dir("a"), &site.options()).unwrap();
+    site.ship("a", &Backup::to(quorate::backup::Bucket::directory(site.dir("usb")).unwrap())).unwrap();
     Volume::follow(site.dir("b"), site.store.bucket(), &site.options())
         .unwrap()
         .promote(None)

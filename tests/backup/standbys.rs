@@ -386,7 +386,8 @@ fn a_volume_that_was_given_up_drops_no_shipped_commit_for_an_outdated_bucket() {
     write_shipped(&old, 1);
     old.close().unwrap();
     let outdated = quorate::backup::Bucket::directory(site.dir("outdated")).unwrap();
-    site.ship("a", &Backup::to(outdated.clone()).anew(true)).unwrap();
+    quorate::backup::force_stop(site.dir("a"), &site.options()).unwrap();
+    site.ship("a", &Backup::to(outdated.clone())).unwrap();
     let new = site.follow("b").promote(None).unwrap();
     write_shipped(&new, 2);
     new.close().unwrap();
