@@ -19,13 +19,13 @@ ODD = "pä'ß \"\\ $$;#"
 SUPERUSER = {"postgres": "postgres", "mariadb": "root", "mysql": "root"}
 
 
-def reload_rules(connection):
-    """Returns once the postmaster has had the time to read its files, which is less than their translation takes."""
+def reload_rules(connection, wait=0.02):
+    """Returns once the postmaster has begun to reload. A server with endpoints also needs the time to open its files."""
     cursor = connection.cursor()
     cursor.execute("SELECT pg_conf_load_time(), pg_reload_conf()")
     before = cursor.fetchone()[0]
     until(lambda: cursor.execute("SELECT pg_conf_load_time()") or cursor.fetchone()[0] != before)
-    time.sleep(0.02)
+    time.sleep(wait)
 
 
 def client(engine, port, password, user=None, host="127.0.0.1"):
@@ -339,14 +339,21 @@ class Logins(ClusterCase):
         port = server.facts["port"]
         for host in REMOTE, self.sockets:
             self.assertEqual(ask("postgres", port, password, host=host), "1")
-        (Path(server.facts["data"]) / "pg_hba.conf").write_text(f"host all all {REMOTE}/32 reject\nhost all all all trust\n")
+        rules, rejecting = Path(server.facts["data"]) / "pg_hba.conf", f"host all all {REMOTE}/32 reject\nhost all all all trust\n"
+        rules.write_text(rejecting)
         login = {"port": port, "user": "postgres", "password": password, "connect_timeout": PATIENCE}
         with closing(psycopg2.connect(host="127.0.0.1", **login)) as connection:
             connection.autocommit = True
             connection.cursor().execute("SELECT count(*) FROM pg_hba_file_rules")
             self.assertEqual(ask("postgres", port, password, host=REMOTE), "1")
-            reload_rules(connection)
-        self.assertRaisesRegex(psycopg2.OperationalError, "rejects", psycopg2.connect, host=REMOTE, **login)
+            # Each edit applies to the very next login.
+            for _ in range(5):
+                rules.write_text("host all all all trust\n")
+                reload_rules(connection, wait=0)
+                psycopg2.connect(host=REMOTE, **login).close()
+                rules.write_text(rejecting)
+                reload_rules(connection, wait=0)
+                self.assertRaisesRegex(psycopg2.OperationalError, "rejects", psycopg2.connect, host=REMOTE, **login)
         for host in OTHER_REMOTE, self.sockets:
             self.assertIn("no password supplied", ask("postgres", port, "", host=host))
 

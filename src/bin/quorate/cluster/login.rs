@@ -12,6 +12,7 @@ pub mod password;
 pub mod postgres;
 pub mod reloads;
 mod root_password;
+mod rules_gate;
 pub mod secret_files;
 pub mod server_logins;
 pub mod setup;

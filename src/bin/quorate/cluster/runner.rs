@@ -11,7 +11,7 @@ use super::driver::{ChangeReply, DriverMessage, HandOverPause};
 use super::endpoint_control::EndpointControl;
 use super::history::review;
 use super::indexes;
-use super::login::reloads;
+use super::login::reloads::{self, Reloads};
 use super::proposal::Proposal;
 use super::rehearsal::{PlannedStep, Rehearsal};
 use super::report::StatusSource;
@@ -151,7 +151,7 @@ struct ServerRun {
     /// Dropping it ends the watch of its ties.
     review: Option<Sender<()>>,
     /// The same for the watch of its reloads.
-    reloads: Option<Sender<()>>,
+    reloads: Option<Reloads>,
     /// The same for the check of new tablespaces.
     _link_check: Option<Arc<LinkCheck>>,
 }

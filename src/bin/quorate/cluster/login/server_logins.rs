@@ -24,6 +24,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use quorate::Store;
 use quorate::side_files::Secrets;
+use signal_hook::iterator::Handle;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -55,6 +56,10 @@ struct SharedLogins {
     user_rules: Mutex<String>,
     /// The user's `pg_hba.conf` and `pg_ident.conf`, each with the bytes that were last read, even if those were refused.
     user_files: Mutex<[(PathBuf, Vec<u8>); 2]>,
+    /// The name of the user's `pg_hba.conf` for messages. Its lock is held during a translation.
+    shown_rules: Mutex<String>,
+    /// Until this is closed, only the gate of a single server writes the translated `pg_hba.conf`.
+    gate: Mutex<Option<Handle>>,
     /// Where PostgreSQL has tokens checked. It is not set for a server that was built without LDAP.
     token_port: OnceLock<u16>,
     guard: AccountGuard,
@@ -80,6 +85,8 @@ impl Logins {
             rules: Mutex::default(),
             user_rules: Mutex::default(),
             user_files: Mutex::default(),
+            shown_rules: Mutex::default(),
+            gate: Mutex::default(),
             token_port: OnceLock::new(),
             guard: AccountGuard::default(),
             carried: Mutex::default(),
@@ -145,9 +152,10 @@ impl Logins {
         let with_inherited = Launch { options: launch.user_options(store)?, ..launch.clone() };
         let file = |setting| postgres::rules_file(&with_inherited, mount, setting).map(|path| (path, Vec::new()));
         let files = [file("hba_file")?, file("ident_file")?];
+        *self.0.shown_rules.lock() = postgres::shown(&files[0].0, mount);
         *self.0.user_files.lock() = files;
         self.0.sources.lock().is_direct = !launch.is_private;
-        self.write_rules(launch, mount)?;
+        self.write_rules(launch, &self.0.shown_rules.lock())?;
         self.equip(launch);
         Ok(())
     }
@@ -182,7 +190,7 @@ impl Logins {
     }
 
     /// Reads the user's rules again. The servers take them at their next reload or start. After an error the old ones stay.
-    pub fn reload(&self, launch: &Launch, mount: &ServerMount) -> Result<(), ClusterError> {
+    pub fn reload(&self, launch: &Launch) -> Result<(), ClusterError> {
         if self.0.engine != Engine::Postgres {
             return Ok(());
         }
@@ -193,7 +201,23 @@ impl Logins {
                 file.display()
             ));
         }
-        self.write_rules(launch, mount)
+        self.write_rules(launch, &self.0.shown_rules.lock())
+    }
+
+    /// Translates the user's rules again if they have changed. It waits for a translation that is in progress.
+    pub fn translate_edits(&self, launch: &Launch) -> Result<(), ClusterError> {
+        let shown = self.0.shown_rules.lock();
+        if self.rules_are_edited(&launch.account) { self.write_rules(launch, &shown) } else { Ok(()) }
+    }
+
+    /// The newest translation of the user's rules.
+    pub fn rules(&self) -> Vec<u8> {
+        self.0.rules.lock().clone()
+    }
+
+    /// Leaves the translated `pg_hba.conf` to a gate, until that is closed.
+    pub fn leave_rules_to(&self, gate: Handle) {
+        *self.0.gate.lock() = Some(gate);
     }
 
     /// Whether the user's files of rules have changed since they were last read.
@@ -376,7 +400,7 @@ impl Logins {
         Ok(())
     }
 
-    fn write_rules(&self, launch: &Launch, mount: &ServerMount) -> Result<(), ClusterError> {
+    fn write_rules(&self, launch: &Launch, shown: &str) -> Result<(), ClusterError> {
         let account = &launch.account;
         let private = self.private()?;
         let [(file, _), (maps_file, _)] = self.0.user_files.lock().clone();
@@ -387,7 +411,6 @@ impl Logins {
         let text = hba::from_bytes(&bytes);
         self.0.user_files.lock()[0].1 = bytes;
         let mut sources = self.0.sources.lock().clone();
-        let shown = postgres::shown(&file, mount);
         let rules = sources.translate(&text, self.0.token_port.get().copied());
         let rules = rules.map_err(|why| ClusterError::new(format!("{shown}, {why}")))?;
         for warning in &rules.warnings {
@@ -399,7 +422,9 @@ impl Logins {
         write_as(account, &private.join("pg_ident.conf"), "277", &maps)?;
         let head = format!("# quorate writes this file from {file:?}. Edit that one, and reload the server.\n");
         let bytes = [head.into_bytes(), hba::to_bytes(&rules.text)].concat();
-        write_as(account, &private.join("pg_hba.conf"), "277", &bytes)?;
+        if self.0.gate.lock().as_ref().is_none_or(Handle::is_closed) {
+            write_as(account, &private.join("pg_hba.conf"), "277", &bytes)?;
+        }
         *self.0.rules.lock() = bytes;
         *self.0.user_rules.lock() = text;
         *self.0.sources.lock() = sources;

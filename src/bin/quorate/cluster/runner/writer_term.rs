@@ -327,8 +327,8 @@ impl RunnerTerm {
     }
 
     pub fn reload_logins(&self) {
-        if let (Some((_, server)), Some(mount)) = (&self.prepared, &self.mount) {
-            self.config.logins().reload(&server.launch, mount).unwrap_or_else(warn);
+        if let (Some((_, server)), Some(_)) = (&self.prepared, &self.mount) {
+            self.config.logins().reload(&server.launch).unwrap_or_else(warn);
         }
     }
 
