@@ -17,7 +17,8 @@ use crate::engine::shipping::forks::former_writer;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::origin::{ask_writer, tell_writer};
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::{backup_files, condition_files, inventory_file};
+use crate::engine::slot::side::backup_lock::is_backup_running;
+use crate::engine::slot::side::stored_backup;
 use crate::error::{ErrorKind, OpenError};
 use std::time::Duration;
 
@@ -54,7 +55,7 @@ fn end(at: &Placement, options: &Options, is_forced: bool) -> BackupResult<bool>
     if has_backup {
         ask_writer::<()>(&azs, &Request::CheckBackupMayEnd)?;
     }
-    if condition_files::is_backup_running(&azs) {
+    if is_backup_running(&azs) {
         let why = "the backup is running, and would go on: first end the program or the command that runs it";
         return Err(OpenError::of_kind(ErrorKind::Invalid, why).into());
     }
@@ -68,13 +69,10 @@ fn end(at: &Placement, options: &Options, is_forced: bool) -> BackupResult<bool>
             if own.backup.note.is_some() || has_backup {
                 tell_writer(&own, None)?;
             }
-            backup_files::remove_note(&own, Vec::new())?;
-            Ok(condition_files::clear(&own)?)
+            Ok(stored_backup::end(&own, Vec::new())?)
         })?;
     }
-    backup_files::remove_note(&azs, untold)?;
-    inventory_file::remove(&azs)?;
-    condition_files::clear(&azs)?;
+    stored_backup::end(&azs, untold)?;
     Ok(has_backup)
 }
 
@@ -95,7 +93,7 @@ fn tell_standbys(azs: &Azs, options: &Options, needs_all: bool) -> BackupResult<
         let bucket = departure.open(&former)?;
         let note = BackupNote { is_fenced: true, written_us: micros_of(wall_now()), ..former.note() };
         former_writer::fence_all(&root, &bucket, options)?;
-        backup_files::write(azs, &note)?;
+        stored_backup::write(azs, &note)?;
         tell_writer(azs, Some(&note))?;
         Err(note.fenced().into())
     };

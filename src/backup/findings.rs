@@ -4,7 +4,7 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::condition_files;
+use crate::engine::slot::side::stored_conditions;
 use crate::health::condition::ConditionKind;
 use crate::health::stored_cause::StoredCause;
 
@@ -47,5 +47,5 @@ fn record(
     cause: Option<StoredCause>,
 ) -> Result<(), BackupError> {
     let azs = Azs::open(at, options.allow_volatile, options.allow_remote)?;
-    Ok(condition_files::set(&azs, kind, cause)?)
+    Ok(stored_conditions::set(&azs, kind, cause)?)
 }

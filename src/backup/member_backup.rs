@@ -18,8 +18,8 @@ use crate::engine::shipping::origin::ReportedVolume;
 use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Origin, ShipperOrder, tell_writer};
 use crate::engine::shipping::site_reporter::{FindingsFile, SiteReporter};
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::condition_files::Armed;
-use crate::engine::slot::side::{backup_files, condition_files};
+use crate::engine::slot::side::backup_lock::{BackupLocks, is_backup_running};
+use crate::engine::slot::side::{stored_backup, stored_conditions};
 use crate::engine::writer::lifecycle::open::existing_backup::check_may_leave;
 use crate::error::{ErrorKind, NO_BACKUP_OF_FORK, OpenError, RemoteError};
 use crate::health::condition::ConditionKind;
@@ -73,20 +73,20 @@ pub fn ship(
         _ => None,
     };
     let died = format!("the process that was shipping the log to {} has died", backup.bucket.name());
-    let earlier = condition_files::read(&azs).into_iter().find(|c| c.kind() == Some(ConditionKind::BackupStopped));
-    // Ignore a failure to write the condition files: the backup note cannot be written either, which the shipper
+    let earlier = stored_conditions::read(&azs).into_iter().find(|c| c.kind() == Some(ConditionKind::BackupStopped));
+    // Ignore a failure to create the lock files: the backup note cannot be written either, which the shipper
     // reports.
-    let armed = RefCell::new(Armed::new(&azs, ConditionKind::BackupStopped, died).ok());
+    let locks = RefCell::new(BackupLocks::take(&azs, died).ok());
     let checked = Cell::new(clock::now());
     let volume = || VolumeDirs::root(&azs).superblock().map(|own| own.geometry.volume);
     let own_volume = volume();
     let is_done = || {
         if clock::since(checked.get()) >= MOVE_CHECK_EVERY {
             // Another volume may have taken the path.
-            if let Some(armed) = armed.borrow_mut().as_mut().filter(|_| volume() == own_volume) {
-                // After a failure the condition files stay unlocked, and show a stopped backup until a renewal
+            if let Some(locks) = locks.borrow_mut().as_mut().filter(|_| volume() == own_volume) {
+                // After a failure the files stay unlocked, and show a stopped backup until a renewal
                 // succeeds.
-                drop(armed.renew(&azs));
+                drop(locks.renew(&azs));
             }
             checked.set(clock::now());
         }
@@ -113,19 +113,19 @@ pub fn ship(
         // A run with a wrong URL changes nothing.
         Err(_) => earlier.map(|condition| condition.cause),
     };
-    let ended = match armed.into_inner() {
-        Some(armed) => armed.end(&azs, failure),
+    let ended = match locks.into_inner() {
+        Some(locks) => locks.end(&azs, failure),
         None => Ok(()),
     };
     // Another backup that keeps running hides `backup_stopped`, and may not notice the damage for minutes.
     if let Err(BackupError::Remote(damage)) = &shipped
         && damage.is_damage()
         && is_own()
-        && condition_files::is_backup_running(&azs)
-        && condition_files::read_of(&azs, [ConditionKind::VerifyFailed]).is_empty()
+        && is_backup_running(&azs)
+        && stored_conditions::read_of(&azs, [ConditionKind::VerifyFailed]).is_empty()
     {
         // The caller gets the error, whether or not it can be recorded.
-        drop(condition_files::set(&azs, ConditionKind::VerifyFailed, Some(StoredCause::incomplete(damage))));
+        drop(stored_conditions::set(&azs, ConditionKind::VerifyFailed, Some(StoredCause::incomplete(damage))));
     }
     let shipped = shipped?;
     ended?;
@@ -139,12 +139,12 @@ fn return_to_former_bucket(before: &Azs, tried: &Backup) -> BackupResult<()> {
     let Some(former) = before.backup.note.as_deref().filter(|note| !is_tried(note) && !note.shipped.is_none()) else {
         return Ok(());
     };
-    let now = backup_files::read_note(&before.paths);
+    let now = stored_backup::read_note(&before.paths);
     let Some(failed) = now.filter(|note| is_tried(note) && note.shipped.is_none() && !note.is_fenced) else {
         return Ok(());
     };
     let note = BackupNote { written_us: failed.written_us + 1, ..former.clone() };
-    backup_files::write(before, &note)?;
+    stored_backup::write(before, &note)?;
     tell_writer(before, Some(&note))?;
     departure::come_back(&Bucket::url(&note.bucket)?)
 }

@@ -15,7 +15,7 @@ use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::origin::{check_writer, tell_writer};
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::backup_files;
+use crate::engine::slot::side::stored_backup;
 use crate::error::{ErrorKind, OpenError, RemoteError};
 use crate::volume::Volume;
 use crate::volume::requests::stop_server;
@@ -136,7 +136,7 @@ impl Switchover<'_> {
             // Keep the fences if a writer has the request, because that writer stops whenever it reads the request.
             Err(_) if !self.has_writer => {
                 for azs in self.newly_fenced.iter().rev() {
-                    backup_files::remove_fence(azs)?;
+                    stored_backup::remove_fence(azs)?;
                 }
             }
             Err(_) => (),
@@ -227,7 +227,7 @@ impl Switchover<'_> {
             self.newly_fenced.push(azs.clone());
         }
         if azs.backup.fence.as_ref().is_none_or(|old| !old.is_paused || old.bucket != fence.bucket) {
-            backup_files::write(&azs, fence)?;
+            stored_backup::write(&azs, fence)?;
         }
         let told = tell_writer(&azs, Some(fence));
         self.has_writer |= !matches!(told, Ok(None));
@@ -256,7 +256,7 @@ fn stop_server_of(azs: &Azs) -> BackupResult<()> {
 
 fn finish(azs: &Azs, fence: BackupNote) -> BackupResult<()> {
     let finished = BackupNote { is_paused: false, ..fence };
-    backup_files::write(azs, &finished)?;
+    stored_backup::write(azs, &finished)?;
     // Ignore a failure: the writer has stopped anyway, and merely advises running the switchover again.
     drop(tell_writer(azs, Some(&finished)));
     Ok(())

@@ -31,7 +31,7 @@ use crate::engine::recovery::{rescue, verify};
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::sequential::SequentialSlots;
-use crate::engine::slot::side::condition_files;
+use crate::engine::slot::side::stored_conditions;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::slot::{fork_backup, possible_gaps, superblock_io};
 use crate::engine::snapshots::find::StateFinder;
@@ -463,10 +463,10 @@ impl ReadOnlyVolume {
         self.recovered.survey.newest_superblock().map_or(0, |superblock| superblock.scrub.begun_us)
     }
 
-    /// Records a condition that `verify` found in a side file in the AZs, or clears it if there is no `cause`.
+    /// Records a condition that `verify` found in the metadata, or clears it if there is no `cause`.
     pub fn record_finding(&self, kind: ConditionKind, cause: Option<String>) -> Result<(), OpenError> {
         let Some((_, azs)) = self.real_slots() else { return Ok(()) };
-        condition_files::set(&azs.only(self.recovered.survey.ours()), kind, cause.map(Into::into))
+        stored_conditions::set(&azs.only(self.recovered.survey.ours()), kind, cause.map(Into::into))
     }
 }
 

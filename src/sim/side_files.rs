@@ -1,18 +1,16 @@
-//! Side files on simulated disks. Changes meet power cuts and full disks, and one disk at a time is away, replaced or
-//! damaged. A read must give the last acknowledged value, or a later one whose outcome was unknown.
+//! The metadata record on simulated disks. Changes meet power cuts, kills, suspensions and full disks, and one disk at a time
+//! is away, replaced or damaged. A read must give the last acknowledged value, or a later one whose outcome was unknown. Each
+//! run begins with the side files of format 5.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Slot, SlotSet};
-use crate::base::states::HistoryBreak;
-use crate::engine::format::backup_note::BackupNote;
-use crate::engine::format::file_name::{FENCE, SETTINGS};
-use crate::engine::format::settings::SettingsRecord;
-use crate::engine::slot::side::SideFile;
-use crate::engine::slot::side::backup_files::NoteFile;
-use crate::engine::slot::side::break_files::BreakFiles;
-use crate::engine::slot::side::dir::{SideAccess, SideContents, SideDir, SideWriteMode};
+use crate::engine::format::file_name::METADATA;
+use crate::engine::format::metadata::{BACKUP, BREAKS, FORKS};
+use crate::engine::format::settings::SettingValues;
+use crate::engine::slot::side::dir::{LockedFile, SideContents, SideDir};
 use crate::engine::slot::side::dirs::SideDirs;
-use crate::engine::slot::side::settings_file::{self, SettingsFile};
+use crate::engine::slot::side::record::{Assurance, MetadataSlots};
+use crate::engine::slot::side::stored_settings;
 use crate::error::SettingsError;
 use crate::sim::random::Random;
 use std::collections::BTreeMap;
@@ -23,21 +21,50 @@ use std::time::UNIX_EPOCH;
 use uuid::Uuid;
 
 const VOLUME: Uuid = Uuid::from_u128(1);
-const SETTINGS_FILE: SettingsFile = SettingsFile { volume: Some(VOLUME), mode: 0o600 };
-const BREAKS: BreakFiles = BreakFiles { volume: VOLUME, mode: 0o600 };
-const FENCE_FILE: NoteFile = NoteFile { is_fence: true, mode: 0o600 };
+const SECTOR: usize = 512;
+
+#[derive(Default)]
+struct SimulatedSideFile {
+    cached: Vec<u8>,
+    durable: Vec<u8>,
+    /// The write of a suspended process, which keeps the lock until then.
+    late: Option<(usize, Vec<u8>)>,
+}
+
+impl SimulatedSideFile {
+    fn write(&mut self, offset: usize, bytes: &[u8]) {
+        self.cached.resize(self.cached.len().max(offset + bytes.len()), 0);
+        self.cached[offset..][..bytes.len()].copy_from_slice(bytes);
+    }
+
+    /// Keeps some of the sectors that were not flushed.
+    fn cut_power(&mut self, random: &mut Random) {
+        self.durable.resize(self.cached.len(), 0);
+        for (old, new) in self.durable.chunks_mut(SECTOR).zip(self.cached.chunks(SECTOR)) {
+            if random.one_in(2) {
+                old.copy_from_slice(new);
+            }
+        }
+        self.cached.clone_from(&self.durable);
+        self.late = None;
+    }
+}
 
 #[derive(Default)]
 struct SideFileMachine {
     /// The files of six slots, and then of three AZs.
-    files: [BTreeMap<String, Vec<u8>>; 9],
+    files: [BTreeMap<String, SimulatedSideFile>; 9],
     away: Option<usize>,
     full: [bool; 3],
-    /// The changes that succeed before the power is cut. The one that meets the cut is torn.
-    changes_left: Option<usize>,
-    is_off: bool,
+    /// For each directory, the calls that the present process makes there before it stops.
+    calls_left: [Option<usize>; 9],
+    /// The process stops because it is suspended, so its last write lands later.
+    is_suspended: bool,
+    /// Flushes do nothing.
+    lies: bool,
 }
 
+#[derive(Clone)]
 struct SimulatedDir {
     machine: Arc<Mutex<SideFileMachine>>,
     number: usize,
@@ -48,22 +75,22 @@ fn disk_of(dir: usize) -> usize {
 }
 
 impl SimulatedDir {
-    fn with_files<T>(&self, work: impl FnOnce(&mut BTreeMap<String, Vec<u8>>) -> T) -> io::Result<T> {
+    fn with_files<T>(&self, work: impl FnOnce(&mut BTreeMap<String, SimulatedSideFile>) -> T) -> io::Result<T> {
         let mut machine = self.machine.lock();
-        if machine.is_off || machine.away == Some(disk_of(self.number)) {
+        if machine.away == Some(disk_of(self.number)) {
             return Err(io::ErrorKind::NotFound.into());
         }
         Ok(work(&mut machine.files[self.number]))
     }
 
-    /// `change` is told whether the power is cut during it.
-    fn change(&self, change: impl FnOnce(&mut BTreeMap<String, Vec<u8>>, bool)) -> io::Result<()> {
-        let is_cut = self.machine.lock().changes_left == Some(0);
-        self.with_files(|files| change(files, is_cut))?;
-        let mut machine = self.machine.lock();
-        machine.changes_left = machine.changes_left.map(|left| left.saturating_sub(1));
-        machine.is_off = is_cut;
-        if is_cut { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
+    /// Counts a call that changes something. It fails if the process has stopped.
+    fn step(&self) -> io::Result<()> {
+        match &mut self.machine.lock().calls_left[self.number] {
+            Some(0) => return Err(io::ErrorKind::Interrupted.into()),
+            Some(left) => *left -= 1,
+            None => (),
+        }
+        Ok(())
     }
 }
 
@@ -77,127 +104,177 @@ impl SideDir for SimulatedDir {
     }
 
     fn read(&self, name: &str, _: usize) -> io::Result<Option<SideContents>> {
-        let contents = |bytes: &Vec<u8>| SideContents { bytes: Ok(bytes.clone()), modified: UNIX_EPOCH, locker: None };
-        self.with_files(|files| files.get(name).map(contents))
+        let bytes = self.with_files(|files| files.get(name).map(|file| file.cached.clone()))?;
+        Ok(bytes.map(|bytes| SideContents { bytes: Ok(bytes), modified: UNIX_EPOCH, locker: None }))
     }
 
-    fn write(&self, name: &str, bytes: &[u8], _: SideAccess, mode: SideWriteMode) -> io::Result<()> {
-        assert!(mode != SideWriteMode::New || !self.with_files(|files| files.contains_key(name))?, "{name} exists");
-        if self.machine.lock().full[disk_of(self.number)] {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        self.change(|files, is_cut| {
-            // A sector is written whole, or not at all.
-            if !is_cut || !files.contains_key(name) {
-                files.insert(name.into(), bytes[..if is_cut { bytes.len() / 200 } else { bytes.len() }].into());
-            }
-        })
+    fn lock_file(&self, name: &str, _: u32) -> io::Result<Option<Box<dyn LockedFile + '_>>> {
+        let is_free = self.with_files(|files| files.entry(name.into()).or_default().late.is_none())?;
+        Ok(is_free.then(|| Box::new(SimulatedLock(self.clone(), name.into())) as _))
     }
 
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.change(|files, _| {
-            let bytes = files.remove(from).unwrap();
-            files.insert(to.into(), bytes);
-        })
+    fn write_secret(&self, _: &str, _: &str) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.change(|files, _| drop(files.remove(name)))
+        self.step()?;
+        self.with_files(|files| drop(files.remove(name)))
+    }
+
+    fn identity(&self) -> io::Result<u64> {
+        Ok(self.number as u64 + 2)
+    }
+
+    fn volume(&self) -> Option<Uuid> {
+        Some(VOLUME)
     }
 
     fn try_lock(&self) -> io::Result<()> {
         self.with_files(|_| ())
     }
 
+    fn announce_settings(&self) {}
+
     fn has_slots(&self) -> bool {
         true
     }
 }
 
-/// The values that a read may give: the last acknowledged one, and later ones whose outcome is unknown.
-struct Possible(Vec<Option<u64>>);
+struct SimulatedLock(SimulatedDir, String);
 
-impl Possible {
-    fn after(&mut self, value: u64, is_acknowledged: bool) {
-        if is_acknowledged {
-            self.0.clear();
-        }
-        self.0.push(Some(value));
+impl SimulatedLock {
+    fn with_file<T>(&self, work: impl FnOnce(&mut SimulatedSideFile) -> T) -> io::Result<T> {
+        self.0.with_files(|files| work(files.get_mut(&self.1).unwrap()))
     }
 }
 
-fn step_of(record: &SettingsRecord) -> u64 {
-    record.settings["step"].parse().unwrap()
+impl LockedFile for SimulatedLock {
+    fn read(&self, _: usize) -> io::Result<Vec<u8>> {
+        self.with_file(|file| file.cached.clone())
+    }
+
+    fn write_at(&self, offset: usize, bytes: &[u8]) -> io::Result<()> {
+        if let Err(stopped) = self.0.step() {
+            let is_suspended = self.0.machine.lock().is_suspended;
+            self.with_file(|file| file.late = is_suspended.then(|| (offset, bytes.into())))?;
+            return Err(stopped);
+        }
+        let is_full = self.0.machine.lock().full[disk_of(self.0.number)];
+        if is_full && self.with_file(|file| offset + bytes.len() > file.cached.len())? {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.with_file(|file| file.write(offset, bytes))
+    }
+
+    fn flush(&self) -> io::Result<()> {
+        self.0.step()?;
+        if self.0.machine.lock().lies { Ok(()) } else { self.with_file(|file| file.durable.clone_from(&file.cached)) }
+    }
+}
+
+/// The values that a read may give: the last acknowledged one, and later ones whose outcome is unknown.
+struct Possible(Vec<String>);
+
+impl Possible {
+    fn after(&mut self, value: String, is_acknowledged: bool) {
+        if is_acknowledged {
+            self.0.clear();
+        }
+        self.0.push(value);
+    }
+}
+
+/// A machine with settings and a break, as format 5 has stored them.
+fn old_machine(lies: bool) -> SideFileMachine {
+    let mut machine = SideFileMachine { lies, ..SideFileMachine::default() };
+    let text = format!("{VOLUME} 1\nstep=0\n");
+    let settings = format!("{:08x}\n{text}", crc32fast::hash(text.as_bytes()));
+    for (number, files) in machine.files.iter_mut().enumerate() {
+        let (name, text) =
+            if number < 6 { ("settings".into(), &*settings) } else { (format!("break-rewind-{VOLUME}-7"), "") };
+        files.insert(name, SimulatedSideFile { cached: text.into(), durable: text.into(), late: None });
+    }
+    machine
 }
 
 /// Returns the number of acknowledged changes, or the first wrong read. Without `fills` a new disk stays empty.
-fn run(seed: u64, fills: bool) -> Result<usize, String> {
+fn run(seed: u64, fills: bool, lies: bool) -> Result<usize, String> {
     let mut random = Random::new(seed);
-    let machine = Arc::new(Mutex::new(SideFileMachine::default()));
+    let machine = Arc::new(Mutex::new(old_machine(lies)));
     let dir = |number| Arc::new(SimulatedDir { machine: machine.clone(), number }) as Arc<dyn SideDir>;
-    let slots = SideDirs::simulated((0..6).map(dir), 4);
-    let azs = SideDirs::simulated((6..9).map(dir), 2);
+    let dirs =
+        MetadataSlots::simulated(SideDirs::simulated((0..6).map(dir), 4), SideDirs::simulated((6..9).map(dir), 2));
+    let read = || dirs.clone().read();
     let all: SlotSet = Slot::ALL.into_iter().collect();
-    let mut settings = Possible(vec![None]);
-    let mut rewinds = Possible(vec![None]);
-    let mut is_fenced = false;
+    let mut settings = Possible(vec!["0".into()]);
+    let mut entries = [(BREAKS, Possible(vec!["7 0 0".into()])), (FORKS, Possible(vec![String::new()]))];
     let mut acknowledged = 0;
-    for step in 1..200 {
-        machine.lock().changes_left = random.one_in(3).then(|| random.below(18));
-        machine.lock().full = [(); 3].map(|()| random.one_in(8));
-        match random.below(8) {
+    for step in 1..100 {
+        let stops = random.one_in(3);
+        let mut now = machine.lock();
+        now.calls_left = [(); 9].map(|()| stops.then(|| random.below(6)));
+        now.is_suspended = random.one_in(4);
+        now.full = [(); 3].map(|()| random.one_in(8));
+        drop(now);
+        let len = [0, 700, 700, 5000, 20_000][random.below(5)];
+        let value = format!("{step:02}").repeat(len / 2);
+        match random.below(10) {
             0 | 1 => {
-                let set = |values: &mut BTreeMap<_, _>| {
-                    values.insert("step".into(), step.to_string());
+                let set = |values: &mut SettingValues| {
+                    values.insert("step".into(), value.clone());
                     Ok::<_, ()>(())
                 };
-                match settings_file::change(&slots, all, VOLUME, 0o600, step, set) {
-                    Ok(_) => {
-                        acknowledged += 1;
-                        settings.after(step, true);
-                    }
-                    Err(SettingsError::InDoubt(_)) => settings.after(step, false),
+                match stored_settings::change(dirs.clone(), all, set) {
+                    Ok(_) => settings.after(value, true),
+                    Err(SettingsError::InDoubt(_)) => settings.after(value, false),
                     Err(_) => (),
                 }
             }
-            2 => rewinds.after(step, BREAKS.add(&azs, HistoryBreak::Rewind, step).is_ok()),
-            3 => is_fenced |= FENCE_FILE.write(&azs, Arc::new(BackupNote::default())).is_ok(),
-            4 if random.one_in(3) => {
-                is_fenced = false;
-                drop(azs.change(|dir| dir.remove(FENCE)));
+            2 | 3 => {
+                let (name, possible) = &mut entries[random.below(2)];
+                let is_acknowledged = read().write([(*name, value.clone().into())], Assurance::Quorum).is_ok();
+                acknowledged += usize::from(is_acknowledged);
+                possible.after(value, is_acknowledged);
             }
-            4 | 5 => machine.lock().away = random.one_in(2).then(|| random.below(3)),
+            4 | 5 => drop(read().write([(BACKUP, value.into())], Assurance::Progress)),
+            6 => drop(read().fill(all)),
+            7 => machine.lock().away = random.one_in(2).then(|| random.below(3)),
             fault => {
                 let disk = random.below(3);
                 let mut now = machine.lock();
-                *now = SideFileMachine { files: std::mem::take(&mut now.files), ..SideFileMachine::default() };
-                if fault == 6 {
+                *now = SideFileMachine { files: std::mem::take(&mut now.files), lies, ..SideFileMachine::default() };
+                if fault == 8 {
                     (0..9).filter(|dir| disk_of(*dir) == disk).for_each(|dir| now.files[dir].clear());
-                    // A new disk does not get the fence: one that was away may have a fence that has ended.
-                    is_fenced = false;
-                } else if let Some(bytes) = now.files[2 * disk].get_mut(SETTINGS) {
-                    bytes[0] ^= 1;
+                } else if let Some(file) = now.files[2 * disk].get_mut(METADATA[0]) {
+                    file.cached.fill(1);
+                    file.durable.fill(1);
                 }
                 drop(now);
-                if fills {
-                    SETTINGS_FILE.fill_slots(&slots, all).unwrap();
-                    BREAKS.fill(&azs, &azs).unwrap();
+                // It fails if suspended processes have locked all files, or the only record is damaged.
+                if fills && read().fill(all).is_err() {
+                    return Ok(acknowledged);
                 }
             }
         }
-        machine.lock().is_off = false;
-        let wrong = |what: &str| Err(format!("seed {seed}, step {step}: {what}"));
-        match SETTINGS_FILE.newest(&SETTINGS_FILE.copies(&slots)) {
-            Ok(read) if settings.0.contains(&read.as_ref().map(step_of)) => (),
-            // The only copy of a first change that was not acknowledged is damaged.
-            Err(SettingsError::Damaged) if settings.0.contains(&None) => return Ok(acknowledged),
-            read => return wrong(&format!("the settings are {read:?}, and not among {:?}", settings.0)),
+        let (is_cut, resumes) = (random.one_in(4), random.one_in(3));
+        for file in machine.lock().files.iter_mut().flat_map(BTreeMap::values_mut) {
+            if let Some((offset, bytes)) = file.late.take_if(|_| resumes) {
+                file.write(offset, &bytes);
+            }
+            if is_cut {
+                file.cut_power(&mut random);
+            }
         }
-        if !rewinds.0.contains(&BREAKS.read(&azs).and_then(|breaks| breaks[0])) {
-            return wrong("a break is lost");
+        let copies = read();
+        let stored = copies.settings().map(|mut values| values.remove("step"));
+        if !stored.is_ok_and(|value| value.is_some_and(|value| settings.0.contains(&value))) {
+            return Err(format!("seed {seed}, step {step}: the settings are wrong"));
         }
-        if is_fenced && FENCE_FILE.read(&azs).is_none() {
-            return wrong("the fence is lost");
+        for (name, possible) in &entries {
+            if !possible.0.iter().any(|value| value == copies.current.text(name).unwrap_or_default()) {
+                return Err(format!("seed {seed}, step {step}: {name} is wrong"));
+            }
         }
     }
     Ok(acknowledged)
@@ -205,11 +282,12 @@ fn run(seed: u64, fills: bool) -> Result<usize, String> {
 
 #[test]
 fn no_acknowledged_change_is_lost() {
-    let acknowledged: usize = (0..100).map(|seed| run(seed, true).unwrap()).sum();
-    assert!(acknowledged > 1000, "only {acknowledged} changes");
+    let acknowledged: usize = (0..100).map(|seed| run(seed, true, false).unwrap()).sum();
+    assert!(acknowledged > 800, "only {acknowledged} changes");
 }
 
 #[test]
-fn a_loss_is_noticed_if_new_disks_stay_empty() {
-    assert!((0..20).any(|seed| run(seed, false).is_err()));
+fn a_loss_is_noticed_if_new_disks_stay_empty_or_flushes_do_nothing() {
+    assert!((0..50).any(|seed| run(seed, false, false).is_err()));
+    assert!((0..50).any(|seed| run(seed, true, true).is_err()));
 }

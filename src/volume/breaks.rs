@@ -3,7 +3,7 @@
 
 use super::Volume;
 use crate::base::states::HistoryBreak;
-use crate::engine::slot::side::break_files;
+use crate::engine::slot::side::stored_breaks;
 
 impl Volume {
     /// The newest break of each kind with its number, oldest first. The numbers only increase, even across a rewind. So
@@ -13,14 +13,14 @@ impl Volume {
     /// [`history`](Volume::history) still shows such a rewind. Forks, clones and restored volumes begin without breaks.
     #[doc(hidden)]
     pub fn history_breaks(&self) -> Vec<(u64, HistoryBreak)> {
-        self.handle.azs().map(|azs| break_files::read(azs, self.handle.writer.geometry.volume)).unwrap_or_default()
+        self.handle.azs().map(|azs| stored_breaks::read(azs, self.handle.writer.geometry.volume)).unwrap_or_default()
     }
 
     /// Records a rewind or a promotion. Errors are ignored, because the event has already happened and must not appear
     /// to have failed.
     pub(crate) fn record_break(&self, kind: HistoryBreak) {
         if let Some(azs) = self.handle.azs() {
-            let _ = break_files::add(azs, self.handle.writer.geometry.volume, kind);
+            let _ = stored_breaks::add(azs, self.handle.writer.geometry.volume, kind);
         }
     }
 }

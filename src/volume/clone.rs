@@ -4,7 +4,7 @@
 use crate::base::lsn::PageId;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::slot::side::condition_files::OF_DAMAGE;
+use crate::engine::slot::side::stored_conditions::OF_DAMAGE;
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{HistoryError, KeyError};

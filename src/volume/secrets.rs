@@ -1,15 +1,14 @@
 //! Reads and writes the secrets of `quorate serve`, and keeps them and the secret settings encrypted with
 //! the volume's newest data key.
 
-use crate::base::time::{micros_of, wall_now};
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::settings::SettingValues;
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::seal::secret_text;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::dirs::SideDirs;
-use crate::engine::slot::side::settings_file::{self, SettingsFile};
-use crate::engine::slot::side::{SideFile, secret_files};
+use crate::engine::slot::side::record::MetadataSlots;
+use crate::engine::slot::side::{secret_files, stored_settings};
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{HistoryError, SettingsError};
 use std::convert::Infallible;
@@ -43,19 +42,19 @@ pub(super) fn renew(volume: &OpenVolume) -> Result<(), HistoryError> {
 /// A crash leaves the old settings in some slots at most, and the next open gives those the new ones.
 fn renew_settings(volume: &OpenVolume, azs: &Azs, ring: &Keyring) -> Result<(), SettingsError> {
     let id = volume.writer.geometry.volume;
-    let slots = SideDirs::of_slots(azs.slots());
+    let slots = MetadataSlots::of_slots(azs.slots(), azs.file_mode).of_volume(id);
     let live = volume.writer.replicator().quorum().live();
-    let Some(stored) = with_short_timeout(|| SettingsFile::to_read(Some(id)).read(&slots)) else { return Ok(()) };
+    let Ok(stored) = slots.clone().read_briefly().settings() else { return Ok(()) };
     let seal = |settings: &mut SettingValues| {
         secret_text::seal_settings(ring, settings);
         Ok::<(), Infallible>(())
     };
-    let mut sealed = stored.settings.clone();
+    let mut sealed = stored.clone();
     secret_text::seal_settings(ring, &mut sealed);
-    if sealed == stored.settings {
+    if sealed == stored {
         return Ok(());
     }
-    settings_file::change(&slots, live, id, azs.file_mode, micros_of(wall_now()), seal).map(drop)
+    stored_settings::change(slots, live, seal).map(drop)
 }
 
 /// The secrets in a volume's directories. The default has no directory. Clones share their keys.
@@ -117,7 +116,7 @@ impl Secrets {
     /// disk has returned the file.
     pub fn read(&self, name: &'static str) -> Vec<io::Result<Option<String>>> {
         let answers = SideDirs::of_any(&self.directories)
-            .each(move |dir| SecretFile(name).try_load(&**dir)?.ok_or(ErrorKind::NotFound.into()));
+            .each(move |dir| SecretFile(name).load(&**dir)?.ok_or(ErrorKind::NotFound.into()));
         let ring = self.keys.load().ring();
         let text = |answer: io::Result<String>| match answer {
             Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
@@ -135,8 +134,8 @@ impl Secrets {
     pub fn write(&self, name: &'static str, text: &str) -> Result<(), OpenError> {
         let keys = self.keys.load();
         keys.check_key()?;
-        let stored = keys.ring().map_or_else(|| text.into(), |ring| secret_text::seal(&ring, name, text));
-        Ok(SecretFile(name).write(&SideDirs::of_any(&self.directories), stored)?)
+        let stored: String = keys.ring().map_or_else(|| text.into(), |ring| secret_text::seal(&ring, name, text));
+        Ok(SideDirs::of_any(&self.directories).change(move |dir| dir.write_secret(name, &stored)).map(drop)?)
     }
 
     /// Encrypts the secrets with the newest data key. A writer does this by itself, and a standby does not.

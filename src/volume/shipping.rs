@@ -9,7 +9,7 @@ use crate::engine::shipping::{commit_mode, own_writer};
 use crate::engine::slot::fork_removal;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::placement::az_paths;
-use crate::engine::slot::side::backup_files;
+use crate::engine::slot::side::stored_backup;
 use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::lifecycle::open::existing_backup;
@@ -113,7 +113,7 @@ pub(crate) fn check_first_backup(
     is_empty: fn(View) -> bool,
 ) -> Result<(), OpenError> {
     let Some(backup) = options.backup.as_ref().filter(|backup| !backup.start_empty) else { return Ok(()) };
-    if backup_files::read_note(&az_paths(at)?).is_some() {
+    if stored_backup::read_note(&az_paths(at)?).is_some() {
         return Ok(());
     }
     let quiet = Options { backup: None, on_event: None, caretaker: false, ..options.clone() };
@@ -187,9 +187,6 @@ pub(super) fn begin(volume: &OpenVolume) {
     let none = volume.is_temporary().then(Azs::none);
     let w = &volume.writer;
     let Some(azs) = volume.azs().or(none.as_ref()) else { return };
-    // Copy the backup's progress record to all AZs. If that fails, another AZ still has it, and the next open or upload
-    // retries.
-    drop(backup_files::spread(azs));
     #[cfg(feature = "backup")]
     if w.backup.shipper_result().is_some() {
         return;

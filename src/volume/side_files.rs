@@ -1,22 +1,23 @@
 //! The settings and the secrets of a volume. The library stores, checks and repairs them as names and values, and only
 //! the `quorate` command interprets them.
 
-use crate::base::lsn::{Slot, SlotSet};
+use crate::base::lsn::SlotSet;
 use crate::base::time::{micros_of, wall_now};
 use crate::engine::checkpoint::fork_pin::{created_us, is_left_out};
 use crate::engine::disk::short_timeout::with_short_timeout;
+use crate::engine::format::metadata::SETTINGS;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
+#[cfg(feature = "cli")]
 use crate::engine::slot::side::dirs::SideDirs;
+use crate::engine::slot::side::record::{self, MetadataSlots};
 #[cfg(feature = "cli")]
 use crate::engine::slot::side::secret_files::SecretFile;
-use crate::engine::slot::side::settings_file::SettingsFile;
+use crate::engine::slot::side::stored_forks;
 #[cfg(feature = "cli")]
-use crate::engine::slot::side::settings_file::{self, SettingsCopy};
-use crate::engine::slot::side::{SideCopy, SideFile, new_disks};
-use crate::engine::slot::side::{fork_list_files, left_out_files};
+use crate::engine::slot::side::{record::MetadataCopies, stored_settings};
 use crate::engine::writer::lifecycle::open::OpenVolume;
 #[cfg(feature = "cli")]
 use crate::error::OpenError;
@@ -29,16 +30,16 @@ use crate::volume::reader::Reader;
 #[cfg(feature = "cli")]
 use std::path::PathBuf;
 use std::time::Duration;
-#[cfg(feature = "cli")]
-use std::time::SystemTime;
 use uuid::Uuid;
 
 #[cfg(feature = "cli")]
-pub use crate::engine::format::file_name::{MOVE_UNFINISHED, PASSWORD, SETTINGS, TLS_KEYS, TOKEN_KEY, is_system_entry};
+pub use crate::engine::format::file_name::{
+    METADATA, MOVE_UNFINISHED, PASSWORD, TLS_KEYS, TOKEN_KEY, is_beside_slots, is_system_entry,
+};
 #[cfg(feature = "cli")]
 pub use crate::engine::format::settings::SettingValues;
 #[cfg(feature = "cli")]
-pub use crate::engine::slot::side::settings_file::READ_MIN;
+pub use crate::engine::slot::side::record::READ_MIN;
 pub use crate::error::SettingsError;
 #[cfg(feature = "cli")]
 pub use crate::health::side_facts::{SERVE_MARK, of_missing_forks, of_stale_peers};
@@ -48,38 +49,33 @@ pub use {
     crate::volume::secrets::Secrets,
 };
 
-/// The settings files of the six slots, as read at one moment. They can be read even if the volume cannot be opened.
+/// The settings in the six slots, as read at one moment. They can be read even if the volume cannot be opened.
 #[cfg(feature = "cli")]
-pub struct SettingsCopies(Vec<SettingsCopy>);
+pub struct SettingsCopies(MetadataCopies);
 
 #[cfg(feature = "cli")]
 impl SettingsCopies {
     /// Reads the files in the slots' directories.
     pub fn read(slots: [PathBuf; 6]) -> SettingsCopies {
-        SettingsCopies(SettingsFile::to_read(None).copies(&SideDirs::of_slots(slots)))
+        SettingsCopies(MetadataSlots::of_slots(slots, 0o600).read())
     }
 
-    /// The settings, if enough slots are reachable and all of them agree.
-    pub fn agreed(&self) -> Option<SettingValues> {
-        Some(settings_file::agreed(&self.0)?.good().map(|record| record.settings.clone()).unwrap_or_default())
-    }
-
-    /// The newest settings of the given volume, or of any volume if `volume` is `None`.
+    /// The newest settings.
     ///
     /// # Errors
     /// Too few slots are reachable, or only damaged files may have the newest change.
-    pub fn newest(&self, volume: Option<Uuid>) -> Result<SettingValues, SettingsError> {
-        Ok(SettingsFile::to_read(volume).newest(&self.0)?.map(|record| record.settings).unwrap_or_default())
+    pub fn newest(&self) -> Result<SettingValues, SettingsError> {
+        self.0.settings()
     }
 
-    /// Whether any reachable slot has a settings file, even a damaged one.
+    /// Whether any reachable slot has settings, or a damaged file that may hold some.
     pub fn may_exist(&self) -> bool {
-        self.0.iter().any(|copy| !matches!(copy, SideCopy::Away | SideCopy::Absent))
+        self.0.may_have_settings()
     }
 
-    /// Whether a reachable slot lacks settings that another slot has.
+    /// Whether a reachable slot lacks metadata that another slot has.
     pub fn is_uneven(&self) -> bool {
-        self.agreed().is_none() && self.0.iter().any(|copy| copy.good().is_some())
+        self.0.is_uneven()
     }
 }
 
@@ -100,9 +96,9 @@ pub fn change_settings<E>(
     reader: &Reader,
     edit: impl FnOnce(&mut SettingValues) -> Result<(), E>,
 ) -> Result<Result<SettingValues, E>, SettingsError> {
-    let now = micros_of(SystemTime::now());
     let health = reader.own_health();
-    settings_file::change(&SideDirs::of_slots(slots), own_slots(&health), health.volume, file_mode(reader), now, edit)
+    let slots = MetadataSlots::of_slots(slots, file_mode(reader)).of_volume(health.volume);
+    stored_settings::change(slots, own_slots(&health), edit)
 }
 
 /// The permission bits of the volume's files.
@@ -111,7 +107,7 @@ pub fn file_mode(reader: &Reader) -> u32 {
     reader.inner.azs().map_or(0o600, |azs| azs.file_mode)
 }
 
-/// Copies the side files to the good slots that lack them. A running writer does this by itself.
+/// Copies the metadata to the good slots that lack it. A running writer does this by itself.
 ///
 /// # Errors
 /// The files cannot be written to a slot.
@@ -120,25 +116,25 @@ pub fn fill(reader: &Reader) -> Result<(), OpenError> {
     let health = reader.inner.health();
     let Some(azs) = reader.inner.azs() else { return Ok(()) };
     let own = own_slots(&health);
-    Ok(new_disks::fill(&azs.paths, own, own, health.volume, azs.file_mode)?)
+    Ok(record::fill(&azs.paths, own, own, health.volume, azs.file_mode)?)
 }
 
-/// Copies the side files to the live slots that lack them, in a volume that is open for writing.
+/// Copies the metadata to the live slots that lack it, in a volume that is open for writing.
 pub(super) fn fill_live_slots(volume: &OpenVolume) {
     let Some(azs) = volume.azs() else { return };
     let live = volume.writer.replicator().quorum().live();
-    // Ignore a failure to copy the side files: a condition reports the missing settings, and a scrub or the next open
+    // Ignore a failure to copy the metadata: a condition reports the missing settings, and a scrub or the next open
     // tries again.
-    drop(new_disks::fill(&azs.paths, live, live, volume.writer.geometry.volume, azs.file_mode));
+    drop(record::fill(&azs.paths, live, live, volume.writer.geometry.volume, azs.file_mode));
     // A scrub or the next open tries again, and a change of the keys reports the failure.
     drop(super::secrets::renew(volume));
     volume.copy_fork_list_if_needed();
 }
 
 /// The named forks of a volume, if they are known. `pinned` are the forks in its manifest. Without the key the manifest
-/// shows none, so the separate file that lists the forks is read instead.
+/// shows none, so the list in the metadata record is read instead.
 pub(super) fn named_forks(azs: &Azs, key_store: &KeyStore, pinned: Vec<(Uuid, String)>) -> Option<Vec<(Uuid, String)>> {
-    if key_store.is_locked() { fork_list_files::read(azs).map(Vec::from_iter) } else { Some(pinned) }
+    if key_store.is_locked() { stored_forks::read(azs).map(Vec::from_iter) } else { Some(pinned) }
 }
 
 /// Adds the conditions of the settings and the named forks.
@@ -147,26 +143,24 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
         health.conditions.push(of_unknown_forks());
     }
     let mut forks = forks.unwrap_or_default();
-    let file = SettingsFile::to_read(Some(health.volume));
     let own = own_slots(health);
-    let copies = file.copies(&SideDirs::of_slots(azs.slots()).only_slots(own));
+    let copies = MetadataSlots::at(&azs.paths, own, azs.file_mode).of_volume(health.volume).read();
     let mut facts = SideFacts::default();
-    match file.newest(&copies) {
-        Ok(Some(newest)) => {
-            let lacks = |slot: &Slot| matches!(copies[slot.index()], SideCopy::Absent | SideCopy::Damaged);
-            facts.settings_lacking = own.iter().filter(lacks).count();
-            facts.settings = newest.settings;
+    match copies.settings() {
+        Ok(settings) => {
+            facts.settings_lacking = copies.lacking_settings();
+            facts.settings = settings;
             if facts.expects_serve() {
                 // The settings use the time of their last change as their version number. The number is later than that
                 // time only if a clock was ahead.
                 let age = |micros: u64| Duration::from_micros(micros_of(wall_now()).abs_diff(micros));
                 let since = with_short_timeout(|| lock_files::served_since(&azs.only(own)));
-                facts.served_for = since.map(|since| age(micros_of(since)).min(age(newest.version)));
+                facts.served_for = since.map(|since| age(micros_of(since)).min(age(copies.current.version(SETTINGS))));
             }
         }
         // Do not report the settings as lost if slots are merely unavailable, because another condition reports those
         // slots.
-        Ok(None) | Err(SettingsError::Away) => (),
+        Err(SettingsError::Away) => (),
         Err(e) => facts.settings_lost = Some(e.to_string()),
     }
     let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
@@ -187,7 +181,7 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
 pub(super) fn missing_forks(azs: &Azs, mut forks: Vec<(Uuid, String)>, is_standby: bool) -> Vec<String> {
     forks.retain(|(_, name)| fork_places::bytes_of(azs, name) == 0);
     if !forks.is_empty() {
-        let left_out = left_out_files::read(azs);
+        let left_out = stored_forks::read_left_out(azs);
         // On a standby or a former standby, do not report the forks that are excluded from the backup: they are
         // expected to be missing.
         forks.retain(|(id, _)| !(is_left_out(*id) && (is_standby || left_out.contains(id))));

@@ -34,7 +34,7 @@ impl super::Volume {
     /// Like [`report`](Self::report), for a finding that remains after the volume is closed.
     #[doc(hidden)]
     pub fn record_finding(&self, kind: ConditionKind, cause: Option<String>) -> Result<(), crate::OpenError> {
-        let record = |azs| crate::engine::slot::side::condition_files::set(azs, kind, cause.clone().map(Into::into));
+        let record = |azs| crate::engine::slot::side::stored_conditions::set(azs, kind, cause.clone().map(Into::into));
         let recorded = self.handle.azs().map_or(Ok(()), record);
         self.report(kind, cause);
         recorded

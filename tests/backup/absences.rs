@@ -135,7 +135,7 @@ fn an_idle_backup_does_not_end_well_if_its_bucket_has_lost_states() {
         write(&volume, 1);
         volume.close().unwrap();
         // The run has read the bucket when it writes its note.
-        let note = || fs::read(site.dir("a").join("az-0/backup")).unwrap();
+        let note = || crate::common::metadata::value_in(site.dir("a").join("az-0/slot-0"), "backup");
         let before = note();
         let is_stopped = AtomicBool::new(false);
         let run = || {
@@ -143,7 +143,7 @@ fn an_idle_backup_does_not_end_well_if_its_bucket_has_lost_states() {
         };
         let error = std::thread::scope(|scope| {
             let running = scope.spawn(run);
-            until(|| note() != before);
+            until(|| note().is_some_and(|now| Some(now) != before));
             site.store.with_objects(|all| *all = left);
             is_stopped.store(true, Ordering::SeqCst);
             remote(running.join().unwrap())
@@ -194,7 +194,7 @@ fn a_volume_remembers_its_backup_when_all_disks_are_new() {
             }
             until(|| {
                 write(&volume, az);
-                place.join("backup").exists()
+                crate::common::metadata::value_in(place.join(format!("slot-{}", 2 * az)), "backup").is_some()
             });
             until(|| place.join(format!("slot-{}", 2 * az + 1)).exists() && volume.health().whole() == 6);
         }

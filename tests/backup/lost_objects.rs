@@ -217,11 +217,11 @@ fn a_pass_that_hangs_does_not_fail_a_close_and_is_reported_after_a_day() {
     requests.are_held.store(true, Ordering::SeqCst);
     for (hours_ago, is_reported) in [(23, false), (25, true)] {
         let time = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() - hours_ago * 3600;
-        let mut file = [time, 300, time].map(u64::to_le_bytes).concat();
-        file.extend(crc32fast::hash(&file).to_le_bytes());
-        for az in 0..3 {
-            std::fs::write(site.dir("a").join(format!("az-{az}/backup-inventory")), &file).unwrap();
-        }
+        crate::common::metadata::set(
+            site.dir("a"),
+            "backup-inventory",
+            &[time, 300, time].map(u64::to_le_bytes).concat(),
+        );
         Volume::open(site.dir("a"), &options).unwrap().close().unwrap();
         assert_eq!(site.stored_finding().is_some(), is_reported);
     }

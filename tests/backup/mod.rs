@@ -128,16 +128,14 @@ impl Site {
     /// Returns a function that puts the bucket and a volume's notes of it back as they are now.
     fn save(&self, name: &str) -> impl Fn() + use<> {
         let (store, objects) = (self.store.clone(), self.store.with_objects(|all| all.clone()));
-        let notes = ["az-0", "az-1", "az-2"]
-            .map(|az| self.dir(name).join(az))
-            .map(|az| (std::fs::read(az.join("backup")).unwrap(), az));
+        let put_notes_back = crate::common::metadata::save(&self.dir(name));
         move || {
             store.with_objects(|all| {
                 // No object is ever replaced, so names tell all.
                 all.retain(|name, _| objects.contains_key(name));
                 objects.iter().for_each(|(name, bytes)| _ = all.entry(name.clone()).or_insert_with(|| bytes.clone()));
             });
-            notes.iter().for_each(|(note, az)| std::fs::write(az.join("backup"), note).unwrap());
+            put_notes_back();
         }
     }
 

@@ -286,16 +286,16 @@ fn a_switch_that_fails_after_it_has_stopped_the_writer_stays_unfinished_until_it
     let site = Site::new(97);
     let old = site.create_without_backup("a");
     write(&old, 1);
-    let fence = site.dir("a").join("az-0/fenced");
+    let old_dir = site.dir("a");
     let is_mended = Arc::new(AtomicBool::new(false));
     let works = is_mended.clone();
-    let bucket =
-        tap(
-            &site.store,
-            move |request, store| {
-                if fence.exists() && !works.load(Ordering::SeqCst) { refused() } else { request.send(store) }
-            },
-        );
+    let bucket = tap(&site.store, move |request, store| {
+        if crate::common::metadata::holders(&old_dir, "fenced") > 0 && !works.load(Ordering::SeqCst) {
+            refused()
+        } else {
+            request.send(store)
+        }
+    });
     let switch =
         || quorate::backup::switch_over(site.dir("a"), &Backup::to(bucket.clone()).plain(true), &site.options());
     let fences = |health: quorate::Health| {

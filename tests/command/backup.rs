@@ -349,9 +349,7 @@ fn a_switch_that_is_killed_loses_no_commit() {
     let (store, mut last) = (Store::open(a.as_str(), &Options::default()).unwrap(), 0);
     ok(&["backup", "run", &a, &url, "--once"]);
     let switch = Child::spawn(command(&["switch", &a]).stdout(Stdio::null()));
-    // A fence file that has been created but is still empty does not count.
-    let has_fence = |az: &u32| fs::metadata(dir.path().join(format!("a/az-{az}/fenced"))).is_ok_and(|it| it.len() > 0);
-    let is_fenced = || (0..3).filter(has_fence).count() > 1;
+    let is_fenced = || crate::common::metadata::holders(dir.path().join("a"), "fenced") >= 4;
     let put = |n: u64| store.insert(Table::<&str, u64>::new("t"), "k", n).is_ok_and(|commit| commit.wait().is_ok());
     until(|| {
         last += u64::from(put(last + 1));

@@ -280,7 +280,7 @@ fn a_backup_that_was_killed_is_seen_before_it_is_late() {
     let once = || ok(&["backup", "run", a, url, "--once"]);
     let start = || {
         let process = Child::spawn(&mut super::command(&["backup", "run", a, url]));
-        until(|| (0..3).all(|az| fs::exists(at(&format!("a/az-{az}/condition-backup_stopped"))).unwrap()));
+        until(|| common::metadata::holders(a, "condition-backup_stopped") == 6);
         process
     };
     once();
@@ -320,7 +320,7 @@ fn a_backup_that_runs_during_a_move_is_seen_when_it_dies() {
     let (a, url) = (&at("a"), &format!("file://{}", at("bucket")));
     ok(&["backup", "run", a, url, "--once"]);
     let mut process = Child::spawn(&mut super::command(&["backup", "run", a, url]));
-    until(|| (0..3).all(|az| fs::exists(at(&format!("a/az-{az}/condition-backup_stopped"))).unwrap()));
+    until(|| common::metadata::holders(a, "condition-backup_stopped") == 6);
     let azs = ["x", "y", "z"].map(&at);
     azs.iter().for_each(|az| fs::create_dir(az).unwrap());
     let moved = &azs.join(",");
@@ -460,8 +460,10 @@ fn a_backup_that_has_outlasted_its_disks_is_seen_when_it_stops() {
     let (a, url) = (&at("a"), &format!("file://{}", at("bucket")));
     ok(&["backup", "run", a, url, "--once"]);
     let process = Child::spawn(&mut super::command(&["backup", "run", a, url]));
-    let file = |az| at(&format!("a/az-{az}/condition-backup_stopped"));
-    let is_armed = || (0..3).all(|az| fs::metadata(file(az)).is_ok_and(|file| file.len() > 0));
+    let file = |az| at(&format!("a/az-{az}/lock-backup"));
+    let is_armed = || {
+        (0..3).all(|az| fs::exists(file(az)).unwrap()) && common::metadata::holders(a, "condition-backup_stopped") == 6
+    };
     until(is_armed);
     (0..2).for_each(|az| fs::remove_file(file(az)).unwrap());
     until(is_armed);

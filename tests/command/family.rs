@@ -193,11 +193,10 @@ fn status_switch_and_promote_name_the_forks_that_a_backup_leaves_out() {
     ok(&["repair", db, "--fork", "local"]);
     ok(&["follow", far, "--from", bucket, "--once"]);
     names_the_fork(&["promote", far]);
-    let is_record = |entry: std::fs::DirEntry| entry.file_name().to_string_lossy().starts_with("left-out-");
     let new_disk = dir.path().join("far/az-0");
     std::fs::remove_dir_all(&new_disk).and_then(|()| std::fs::create_dir(&new_disk)).unwrap();
     let writer = Volume::open(far.as_str(), &Options::default()).unwrap();
-    common::until(|| new_disk.read_dir().unwrap().flatten().any(is_record));
+    common::until(|| common::metadata::value_in(new_disk.join("slot-0"), "left-out").is_some());
     drop(writer);
     ok(&["backup", "run", far, bucket, "--once"]);
     assert!(checked_causes(&[far]).iter().all(|cause| !cause.contains("local")));

@@ -213,7 +213,7 @@ fn a_fork_whose_settings_are_damaged_may_be_protected() {
     ok(&["settings", db, "protection=on", "--fork", "trial"]);
     fails(&["fork", db, "trial", "--remove"], 1, &["has deletion protection"]);
     for slot in 0..6 {
-        fs::write(dir.path().join(format!("db/az-{}/forks/trial/slot-{slot}/settings", slot / 2)), "damaged").unwrap();
+        fs::write(dir.path().join(format!("db/az-{}/forks/trial/slot-{slot}/metadata", slot / 2)), "damaged").unwrap();
     }
     fails(&["fork", db, "trial", "--remove"], 1, &["may therefore be protected", "--destroy"]);
     ok(&["fork", db, "trial", "--remove", "--destroy"]);

@@ -479,7 +479,7 @@ fn a_program_records_damage_unasked_and_ends_it_when_the_good_copy_is_back() {
     fs::rename(&az, &away).unwrap();
     let volume = Volume::open(Path::new(v), &Options::default()).unwrap();
     volume.scrub();
-    until(|| Path::new(v).join("az-0/condition-no_good_copy").exists());
+    until(|| common::metadata::holders(v, "condition-no_good_copy") == 4);
     assert!(is_lost(&volume));
 
     fs::rename(&away, &az).unwrap();

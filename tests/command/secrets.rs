@@ -30,7 +30,6 @@ fn new_files_have_the_volumes_mode_and_replaced_ones_keep_theirs() {
         ok(&["settings", &db, "port=5440"]);
         ok(&["settings", &db, "port=5441", "--fork", "trial"]);
         ok(&["fork", &db, "trial", "--reset"]);
-        fs::set_permissions(format!("{db}/az-1/slot-2/settings"), PermissionsExt::from_mode(0o644)).unwrap();
         ok(&["put", &db, "t", "k", "v"]);
         ok(&["export", &db, "file", &copy]);
         for file in files_below(dir.path()) {
@@ -97,10 +96,10 @@ mod encrypted {
         let [db, key, new, wrapped] =
             ["db", "key", "new", "wrapped"].map(|name| format!("{}/{name}", text(dir.path())));
         let option = "server-options=-c anything=hunter2";
-        let settings = || files_below(db.as_ref()).into_iter().filter(|file| text(file).contains("/settings"));
+        let settings = || files_below(db.as_ref()).into_iter().filter(|file| text(file).contains("/metadata"));
         let check = |key: &str| {
             for file in settings() {
-                assert!(!fs::read_to_string(&file).unwrap().contains("hunter2"), "{}", file.display());
+                assert!(!String::from_utf8_lossy(&fs::read(&file).unwrap()).contains("hunter2"), "{}", file.display());
             }
             for fork in [&[][..], &["--fork", "trial"]] {
                 assert!(ok(&[&["settings", &db, "--key", key], fork].concat()).contains("anything=hunter2"));

@@ -1,7 +1,7 @@
 //! `quorate settings`: the settings stay with their volume, whatever happens to its disks.
 
 use super::{command, fails, json, ok, run, text};
-use crate::common::{self, Child, let_time_pass};
+use crate::common::{self, Child, let_time_pass, metadata};
 use quorate::{Health, Options, Slot, Volume};
 use serde_json::Value;
 use std::fs;
@@ -14,7 +14,7 @@ fn value(volume: &str, name: &str) -> Value {
 }
 
 fn files(volume: &Path) -> [PathBuf; 6] {
-    std::array::from_fn(|slot| volume.join(format!("az-{}/slot-{slot}/settings", slot / 2)))
+    std::array::from_fn(|slot| volume.join(format!("az-{}/slot-{slot}/metadata", slot / 2)))
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn settings_outlive_each_disk_a_replacement_a_move_and_a_rewind() {
     fs::remove_dir_all(&path).unwrap();
     let new = dir.path().join("new");
     ok(&["replace", &three, "2", text(&new), "--wait"]);
-    assert!(new.join("settings").exists());
+    assert!(metadata::value_in(&new, "settings").is_some());
     assert_eq!([value(&three, "port"), value(&three, "sleep_after")], ["8", "5m"]);
 }
 
@@ -112,7 +112,7 @@ fn a_program_that_replaces_disks_keeps_the_settings_the_breaks_and_the_keys_for_
     for slot in 0..6 {
         let new = dir.path().join(format!("new-{slot}"));
         volume.replace(Slot(slot), &new).unwrap();
-        common::until(|| new.join("settings").exists());
+        common::until(|| metadata::value_in(&new, "settings").is_some());
         repaired(&volume);
     }
     assert_eq!(volume.history_breaks(), breaks);
@@ -126,12 +126,14 @@ fn a_recorded_condition_outlives_each_disk() {
     let dir = common::dir();
     let azs = common::make_azs(dir.path());
     Volume::create(azs.clone(), &Options::default()).unwrap().close().unwrap();
-    azs.iter().for_each(|az| fs::write(az.join("condition-tables_damaged"), "a cause").unwrap());
-    for az in &azs {
+    let reader = Volume::open_read_only(azs.clone(), &Options::default()).unwrap();
+    reader.record_finding(quorate::ConditionKind::TablesDamaged, Some("a cause".into())).unwrap();
+    drop(reader);
+    for (az, slot) in azs.iter().zip(["slot-0", "slot-2", "slot-4"]) {
         fs::remove_dir_all(az).unwrap();
         fs::create_dir(az).unwrap();
         let volume = Volume::open(azs.clone(), &Options::default()).unwrap();
-        common::until(|| az.join("condition-tables_damaged").exists());
+        common::until(|| metadata::value_in(az.join(slot), "condition-tables_damaged").is_some());
         common::until(|| Vec::from_iter(volume.health().conditions.into_iter().map(|it| it.cause)) == ["a cause"]);
         volume.close().unwrap();
     }
@@ -197,15 +199,15 @@ fn damaged_settings_are_mended_or_reported_and_never_taken_for_none() {
     ok(&["put", at, "t", "k", "v"]);
     ok(&["settings", at, "protection=on"]);
     let files = files(dir.path());
-    let good = fs::read(&files[0]).unwrap();
     files[..3].iter().for_each(|file| fs::write(file, "x").unwrap());
     ok(&["scrub", at]);
-    assert!(files.iter().all(|file| fs::read(file).unwrap() == good));
+    assert_eq!(metadata::holders(at, "settings"), 6);
     files.iter().for_each(|file| fs::write(file, "x").unwrap());
-    fails(&["drop", at, "t"], 1, &["settings cannot be read", "delete the file"]);
+    fails(&["drop", at, "t"], 1, &["settings cannot be read", "delete the damaged files"]);
     let check = run(&["info", at, "--check"]);
     assert!(check.code == 1 && check.out.contains("settings cannot be read"), "{}", check.out);
-    ok(&["backup", "stop", at, "--destroy"]);
+    // Nobody can tell whether the volume has a backup.
+    fails(&["backup", "stop", at, "--destroy"], 1, &["delete the damaged files"]);
     files.iter().for_each(|file| fs::remove_file(file).unwrap());
     ok(&["drop", at, "t"]);
 }
@@ -262,7 +264,7 @@ fn missing_copies_are_reported_and_repaired_also_in_a_fork_and_beside_a_writer()
     ok(&["settings", at, "protection=on", "--fork", "trial"]);
     let writer = Volume::open(dir.path(), &Options::default()).unwrap();
     for slot in ["az-0/slot-0", "az-0/forks/trial/slot-0"] {
-        let file = dir.path().join(slot).join("settings");
+        let file = dir.path().join(slot).join("metadata");
         fs::remove_file(&file).unwrap();
         let check = run(&["info", at, "--check"]);
         assert!(check.code == 1 && check.out.contains("missing or damaged on 1 of six slots"), "{}", check.out);

@@ -163,9 +163,13 @@ fn a_one_time_backup_fails_if_it_cannot_record_a_loss() {
     let (_dir, url, at) = site();
     let a = &at("a");
     lose_a_middle_object(a, &url, &at("bucket"));
-    for az in 0..3 {
-        std::os::unix::fs::symlink(at("missing/file"), format!("{a}/az-{az}/condition-verify_failed")).unwrap();
-    }
+    let lock = |(slot, name)| {
+        let file =
+            fs::File::options().create(true).append(true).open(format!("{a}/az-{}/slot-{slot}/{name}", slot / 2));
+        file.inspect(|file| file.lock().unwrap()).unwrap()
+    };
+    let names = ["metadata", "metadata-1", "metadata-2", "metadata-3"];
+    let _locks = Vec::from_iter((0..6).flat_map(|slot: u8| names.map(|name| (slot, name))).map(lock));
     fails(&["backup", "run", a, &url, "--once"], 1, &["incomplete", "has lost"]);
 }
 
@@ -302,10 +306,10 @@ fn a_new_run_does_not_count_pieces_behind_a_hole() {
     let (_dir, url, at) = site();
     let a = &at("a");
     put_shipped(a, &url, "2");
-    let notes = [0, 1, 2].map(|az| at(&format!("a/az-{az}/backup"))).map(|path| (fs::read(&path).unwrap(), path));
+    let put_notes_back = crate::common::metadata::save(a.as_ref());
     put_shipped(a, &url, "3");
     // The third run did not count its piece, and the piece of the second is gone.
-    notes.iter().for_each(|(bytes, path)| fs::write(path, bytes).unwrap());
+    put_notes_back();
     fs::remove_dir_all(at(&format!("bucket/log/{:016x}", !2u64))).unwrap();
     fails(&["backup", "run", a, &url, "--once"], 1, &["has lost the object", "--anew"]);
     ship_and_check(a, &url, &["--anew"]);

@@ -3,6 +3,7 @@
 
 mod child;
 pub mod fixture;
+pub mod metadata;
 pub mod own_process;
 pub mod random;
 pub mod random_writes;

@@ -15,33 +15,14 @@ use std::time::Duration;
 /// Each kind of call that a writer makes, with the kinds of files that it makes it on. A new entry needs a row in the
 /// protocol's table.
 const LISTED: [(&str, &[&str]); 8] = [
-    ("write", &["segment", "superblock", "tail", "fragments", "backup", "condition", "settings", "fork", "last"]),
+    ("write", &["segment", "superblock", "tail", "fragments", "metadata", "fork", "last"]),
     ("zero", &["segment"]),
     ("allocate", &["segment", "superblock", "tail", "fragments", "reserve", "fork"]),
     ("punch", &["segment", "fragments", "reserve", "fork"]),
-    ("truncate", &["reserve", "lock", "condition", "fork"]),
-    ("rename", &["slot", "backup", "condition", "settings", "fork", "fork-list"]),
-    (
-        "unlink",
-        &["segment", "superblock", "claim", "tail", "fragments", "lock", "backup", "condition", "fork", "fork-list"],
-    ),
-    (
-        "create",
-        &[
-            "segment",
-            "superblock",
-            "claim",
-            "tail",
-            "fragments",
-            "reserve",
-            "lock",
-            "backup",
-            "condition",
-            "slot",
-            "fork",
-            "fork-list",
-        ],
-    ),
+    ("truncate", &["reserve", "lock", "fork"]),
+    ("rename", &["slot", "fork"]),
+    ("unlink", &["segment", "superblock", "claim", "tail", "fragments", "lock", "fork"]),
+    ("create", &["segment", "superblock", "claim", "tail", "fragments", "reserve", "lock", "metadata", "slot", "fork"]),
 ];
 
 const DIRECTORY: &str = "QUORATE_LATE_DIRECTORY";
@@ -330,8 +311,7 @@ impl Successor {
             let bucket = reader.health().backup.unwrap().bucket;
             assert!(bucket.ends_with(&format!("bucket-{NEW}")), "the backup note names {bucket}");
         }
-        let conditions = files_named(at, "condition-backup_stopped");
-        assert_eq!(conditions.iter().filter(|file| file.extension().is_none()).count(), 3, "{conditions:?}");
+        assert!(common::metadata::holders(at, "condition-backup_stopped") >= 5);
     }
 
     fn check(&self, dir: &Path, mut pages: Vec<(PageId, u8)>, case: Case<'_>) {
@@ -372,7 +352,7 @@ fn a_late_call_of_each_destructive_kind_is_harmless() {
         calls.extend(["open allocate segment", "commit zero segment", "reclaim punch segment"]);
     }
     if cfg!(feature = "backup") {
-        calls.extend(["close write backup", "open rename condition"]);
+        calls.extend(["close write metadata", "open write metadata"]);
     }
     crashed.must_pause(&calls.into_iter().map(Case::before).collect::<Vec<_>>());
 }

@@ -209,7 +209,6 @@ fn kind_of_file(path: &Path) -> Option<&str> {
     match path.file_name()?.to_str()?.split(['-', '.', ' ']).next()? {
         "seg" => Some("segment"),
         "epoch" => Some("superblock"),
-        "has" => Some("fork-list"),
         "cold" => Some("fragments"),
         other => Some(other),
     }

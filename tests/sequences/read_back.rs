@@ -54,7 +54,7 @@ fn volume(at: &Placement, options: &Options) -> Outcome<Value> {
     let reader = Volume::open_read_only(at.clone(), options)?;
     let health = reader.own_health();
     let slots = std::array::from_fn(|slot| health.slots[slot].path.clone());
-    let settings = SettingsCopies::read(slots).newest(Some(health.volume));
+    let settings = SettingsCopies::read(slots).newest();
     let names = reader.forks().into_iter().filter(|fork| fork.device_bytes != Some(0)).filter_map(|fork| fork.name);
     Ok(json!({
         "lsn": reader.view_visible().lsn().0,

@@ -125,6 +125,6 @@ class Services(ClusterCase):
         # The running process gives the settings to a slot that it has filled.
         slot = Path(volume, "az-1/slot-2")
         slot.rename(self.dir / "lost")
-        until((slot / "settings").exists)
+        until((slot / "metadata").exists)
         settings(volume, "metrics=")
         until(lambda: not get(self.metrics))

@@ -53,6 +53,12 @@ impl Owner {
         Ok(Owner::of_slots(CWD, directory, own).into_iter().find(|owner| !owner.is_root()).unwrap_or(own))
     }
 
+    /// The owner of new files in the slots of an AZ. A member of the owner's group may have made one of those slots.
+    pub fn of_files_in_slots(az: &Path) -> io::Result<Owner> {
+        let own = Owner::of_stat(&rustix::fs::stat(az)?);
+        Ok(Owner::most_common(&[Owner::of_slots(CWD, az, own), vec![own]].concat()).unwrap_or(own))
+    }
+
     /// The owner of each slot in an AZ.
     pub fn of_slots_in(az: &Path) -> Vec<Owner> {
         rustix::fs::stat(az).map(|stat| Owner::of_slots(CWD, az, Owner::of_stat(&stat))).unwrap_or_default()

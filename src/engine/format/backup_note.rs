@@ -1,4 +1,4 @@
-//! The backup note, which records a backup's progress. It is stored in a file in each AZ, and sent to a running writer.
+//! The backup note, which records a backup's progress. It is stored in the metadata record, and sent to a running writer.
 
 use crate::base::lsn::Lsn;
 use crate::bucket::Bucket;
@@ -8,10 +8,7 @@ use crate::health::stored_cause::StoredCause;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The length of the backup note's file. The file is rewritten in place, so that no directory entry changes in the AZ.
-pub const FILE_BYTES: usize = 4096;
-/// The file also has a checksum and two line breaks.
-const TEXT_BYTES_MAX: usize = FILE_BYTES - 10;
+const TEXT_BYTES_MAX: usize = 4096;
 const ERROR_CHARS_MAX: usize = 500;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -149,21 +146,13 @@ impl BackupNote {
         }
     }
 
-    /// Encodes the note as lines: the numbers, the bucket, the last error, and as many former buckets as the file holds.
+    /// Encodes the note as lines: the numbers, the bucket, the last error, and as many former buckets as fit. The token is left out.
     pub fn encode(&self) -> String {
         let flags = [self.late == Late::Hold, self.is_paused, self.is_fenced, self.wants_checkpoint].map(u64::from);
         let rpo = self.rpo.as_millis() as u64;
         let numbers = [self.term, self.position.0, self.shipped.0, rpo, self.hold, self.written_us, self.proved];
-        let optional =
-            [self.acknowledged.0, self.is_away.into(), self.gap_below.0, self.token, self.is_own_store.into()];
-        let optional = match optional {
-            [0, 0, 0, 0, 0] => &optional[..0],
-            [_, _, 0, 0, 0] => &optional[..2],
-            [.., 0, 0] => &optional[..3],
-            [.., 0] => &optional[..4],
-            _ => &optional[..],
-        };
-        let numbers: Vec<String> = numbers.iter().chain(&flags).chain(optional).map(u64::to_string).collect();
+        let later = [self.acknowledged.0, self.is_away.into(), self.gap_below.0, self.is_own_store.into()];
+        let numbers: Vec<String> = numbers.iter().chain(&flags).chain(&later).map(u64::to_string).collect();
         let error = self.error.as_ref().map(StoredCause::encode).unwrap_or_default();
         let error = error.chars().filter(|c| !c.is_control());
         let error: String = error.take(ERROR_CHARS_MAX).collect();
@@ -194,8 +183,8 @@ impl BackupNote {
             acknowledged: Lsn(acknowledged),
             is_away: away == 1,
             gap_below: rest.get(2).copied().map_or(Lsn::NONE, Lsn),
-            token: rest.get(3).map_or(0, |token| token & (u64::MAX >> 1)),
-            is_own_store: rest.get(4) == Some(&1),
+            token: 0,
+            is_own_store: rest.get(3) == Some(&1),
             rpo: Duration::from_millis(rpo).min(crate::base::time::NEVER),
             hold,
             late: if late == 1 { Late::Hold } else { Late::Tell },
@@ -209,23 +198,20 @@ impl BackupNote {
         })
     }
 
-    /// Returns the contents of the backup note's file: a checksum line, the lines of `encode`, and spaces as
-    /// padding.
-    pub fn to_file(&self) -> Result<Vec<u8>, Undecodable> {
+    /// The note as an entry of the metadata record: the token, and then the text.
+    pub fn to_entry(&self) -> Result<Vec<u8>, Undecodable> {
         let text = self.encode();
-        let mut bytes = format!("{:08x}\n{text}\n", crc32fast::hash(text.as_bytes())).into_bytes();
-        bytes.resize(FILE_BYTES, b' ');
-        Undecodable::unless(BackupNote::of_file(&bytes).is_some(), "a backup status record")?;
-        Ok(bytes)
+        Undecodable::unless(
+            text.len() <= TEXT_BYTES_MAX && BackupNote::decode(&text).is_some(),
+            "a backup status record",
+        )?;
+        Ok([&self.token.to_le_bytes(), text.as_bytes()].concat())
     }
 
-    pub fn of_file(bytes: &[u8]) -> Option<BackupNote> {
-        let (crc, rest) = str::from_utf8(bytes).ok()?.split_once('\n')?;
-        let (text, _) = rest.rsplit_once('\n')?;
-        if u32::from_str_radix(crc, 16) != Ok(crc32fast::hash(text.as_bytes())) {
-            return None;
-        }
-        BackupNote::decode(text)
+    pub fn of_entry(bytes: &[u8]) -> Option<BackupNote> {
+        let (token, text) = bytes.split_first_chunk()?;
+        let token = u64::from_le_bytes(*token) & (u64::MAX >> 1);
+        Some(BackupNote { token, ..BackupNote::decode(str::from_utf8(text).ok()?)? })
     }
 }
 
@@ -234,13 +220,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_note_returns_from_its_file_unless_that_is_torn() {
+    fn a_note_returns_from_its_entry() {
         let (bucket, error) = ("ä".repeat(512), Some("𝄞".repeat(ERROR_CHARS_MAX).into()));
-        let note = BackupNote { bucket, error, hold: u64::MAX, late: Late::Hold, ..BackupNote::default() };
-        let mut file = note.to_file().unwrap();
-        assert_eq!(BackupNote::of_file(&file), Some(note));
-        file[9] = b'7';
-        assert_eq!(BackupNote::of_file(&file), None);
+        let note = BackupNote { bucket, error, hold: u64::MAX, late: Late::Hold, token: 7, ..BackupNote::default() };
+        assert_eq!(BackupNote::of_entry(&note.to_entry().unwrap()), Some(note));
     }
 
     #[test]
@@ -250,7 +233,7 @@ mod tests {
             let last =
                 std::mem::replace(&mut note, BackupNote { bucket: bucket.into(), term, ..BackupNote::default() });
             note.replace(&last);
-            note = BackupNote::of_file(&note.to_file().unwrap()).unwrap();
+            note = BackupNote::of_entry(&note.to_entry().unwrap()).unwrap();
             Vec::from_iter(note.untold.iter().map(|former| format!("{} {}", former.bucket, former.term)))
         };
         let table =
@@ -264,11 +247,11 @@ mod tests {
 
     #[test]
     fn the_name_of_any_bucket_fits_into_a_note() {
-        for name in ["two\nlines".to_string(), "s3://two\nlines".to_string(), "€".repeat(FILE_BYTES)] {
-            assert!(BackupNote { bucket: name.clone(), ..BackupNote::default() }.to_file().is_err());
+        for name in ["two\nlines".to_string(), "s3://two\nlines".to_string(), "€".repeat(TEXT_BYTES_MAX)] {
+            assert!(BackupNote { bucket: name.clone(), ..BackupNote::default() }.to_entry().is_err());
             let bucket = Bucket::stream(&name, "", || std::fs::File::open("/dev/null"));
             let note = BackupNote::of(&Backup::to(bucket), None);
-            assert_eq!(BackupNote::of_file(&note.to_file().unwrap()), Some(note));
+            assert_eq!(BackupNote::of_entry(&note.to_entry().unwrap()), Some(note));
         }
     }
 }

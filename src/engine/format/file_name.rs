@@ -8,22 +8,10 @@ use std::fmt;
 /// An upper bound on protection group numbers, even with the smallest group size.
 const PGS_MAX: u64 = format::NUMBER_LIMIT / format::EXTENT;
 
-/// The names of three kinds of file in an AZ: the backup note (the backup's progress), the file that marks the volume
-/// as fenced, and the prefix of files that record conditions.
-pub const NOTE: &str = "backup";
-pub const FENCE: &str = "fenced";
-pub const CONDITION: &str = "condition-";
-/// The file that replaces the backup note if the backup is stopped while an AZ is unavailable.
-pub const NOTE_ENDED: &str = "backup-ended";
-/// The file that records the backup's search for lost objects.
-pub const INVENTORY: &str = "backup-inventory";
-/// The name prefix of a file that records the last rewind, promotion or switchover.
-pub const BREAK: &str = "break-";
-/// The name prefix of a file that records a missing fork: the backup had the fork, but the standby was promoted without
-/// it.
-pub const LEFT_OUT: &str = "left-out-";
-/// The name prefix of a file that records that the volume has a certain named fork.
-pub const HAS_FORK: &str = "has-fork-";
+/// The files of a slot's metadata record. The later ones are written while the earlier ones are locked.
+pub const METADATA: [&str; 4] = ["metadata", "metadata-1", "metadata-2", "metadata-3"];
+/// The file in an AZ that a process locks while it ships the log.
+pub const BACKUP_LOCK: &str = "lock-backup";
 /// The file in a directory that is to become an AZ, until a move has brought all of its slots there.
 pub const MOVE_UNFINISHED: &str = "move-unfinished";
 /// The secrets that `serve` keeps in an AZ. Their names end in `.new` while they are written.
@@ -34,19 +22,27 @@ pub const PASSWORD: &str = "password";
 pub const TOKEN_KEY: &str = "token.key";
 /// The file with the certificate authority and the certificate of `serve`.
 pub const TLS_KEYS: &str = "tls.keys";
-/// The settings file in a slot.
-pub const SETTINGS: &str = "settings";
+/// The file in a slot in which formats 3 to 5 stored the settings.
+pub const OLD_SETTINGS: &str = "settings";
+
+/// Whether this file of a slot holds its metadata.
+pub fn is_metadata(name: &str) -> bool {
+    METADATA.contains(&name) || name.trim_end_matches(".new") == OLD_SETTINGS
+}
+
+/// Whether this file of an AZ held metadata in formats 1 to 5.
+pub fn is_old_side_file(name: &str) -> bool {
+    let name = name.trim_end_matches(".new").trim_end_matches(".old");
+    ["backup", "backup-ended", "backup-inventory", "fenced"].contains(&name)
+        || ["condition-", "break-", "left-out-", "has-fork-"].iter().any(|start| name.starts_with(start))
+}
 
 /// Whether the volume itself puts a file of this name beside the slots of an AZ.
 pub fn is_beside_slots(name: &str) -> bool {
-    [NOTE, NOTE_ENDED, INVENTORY, FENCE, MOVE_UNFINISHED]
-        .contains(&name.trim_end_matches(".new").trim_end_matches(".old"))
+    name == MOVE_UNFINISHED
         || name.starts_with("lock-")
-        || name.starts_with(CONDITION)
-        || name.starts_with(BREAK)
-        || name.starts_with(LEFT_OUT)
-        || name.starts_with(HAS_FORK)
         || SECRETS.contains(&name.trim_end_matches(".new"))
+        || is_old_side_file(name)
 }
 
 /// Whether file systems or file managers create an entry of this name on their own, or it only keeps an empty directory

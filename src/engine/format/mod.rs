@@ -9,6 +9,7 @@ mod crc_of_zeros;
 pub(crate) mod erasure_code;
 pub(crate) mod file_name;
 pub(crate) mod group;
+pub(crate) mod metadata;
 pub(crate) mod pack;
 pub(crate) mod patch;
 pub(crate) mod record;

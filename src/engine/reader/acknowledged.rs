@@ -8,7 +8,7 @@ use crate::engine::recovery::open::Recovered;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::backup_files;
+use crate::engine::slot::side::stored_backup;
 use std::time::Duration;
 
 /// How long a reader waits for a running writer to record an acknowledged commit in the backup note.
@@ -30,7 +30,7 @@ pub(crate) fn acknowledged(
     // Ignore records whose VDL equals the epoch's start. An epoch's first records carry that VDL even before the bucket
     // has the log up to that address, so they do not prove that anything was acknowledged.
     let by_records = r.seen.values().map(|group| group.vdl).filter(|vdl| *vdl > begin);
-    let by_note = fleet.az_paths().and_then(|azs| backup_files::read_note(&azs)).map(|note| note.acknowledged);
+    let by_note = fleet.az_paths().and_then(|azs| stored_backup::read_note(&azs)).map(|note| note.acknowledged);
     let proven = by_records.chain(by_note).fold(r.named_end, Lsn::max);
     // The bucket learns that an epoch exists only when it receives a record of that epoch. So the epoch history that
     // the opener chose is final only once such a record is acknowledged.

@@ -12,7 +12,7 @@ use crate::engine::recovery::open::RecoveredState;
 use crate::engine::slot::disk_usage::{self, SlotUsage};
 use crate::engine::slot::placement::{az_health, disk_health};
 use crate::engine::slot::reserve::REMOVALS_FREE_SPACE_MIN;
-use crate::engine::slot::side::condition_files;
+use crate::engine::slot::side::stored_conditions;
 use crate::engine::slot::{fork_backup, lock_files};
 use crate::engine::snapshots::{report, unshipped};
 use crate::error::SlotFault;
@@ -94,7 +94,7 @@ impl ReadOnlyVolume {
         Rescue { slots: survey.ours().iter().collect(), acknowledged }
     }
 
-    /// The health of the backup, from the side file `fenced`, or else from the backup's note. `None` if the volume has
+    /// The health of the backup, from the fence, or else from the backup's note. `None` if the volume has
     /// neither.
     fn backup_health(&self) -> Option<BackupHealth> {
         let (_, azs) = self.real_slots()?;
@@ -192,8 +192,8 @@ impl ReadOnlyVolume {
             ..Facts::on_slots(&health)
         };
         let has_bucket = health.backup.is_some() || health.upstream.is_some();
-        let damage = azs.iter().flat_map(|azs| condition_files::read_of(azs, condition_files::OF_DAMAGE));
-        let findings = azs.iter().flat_map(|azs| condition_files::read_of(azs, condition_files::FINDINGS));
+        let damage = azs.iter().flat_map(|azs| stored_conditions::read_of(azs, stored_conditions::OF_DAMAGE));
+        let findings = azs.iter().flat_map(|azs| stored_conditions::read_of(azs, stored_conditions::FINDINGS));
         // A former primary has the indexes of its successor.
         let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
         let findings = findings.filter(|found| !is_standby || found.kind() != Some(ConditionKind::IndexesOutdated));
@@ -202,8 +202,8 @@ impl ReadOnlyVolume {
         let found = facts.conditions(crate::base::time::wall_now());
         let found: Vec<_> = found.into_iter().chain(recorded).collect();
         let of_backup = match &azs {
-            Some(azs) if has_bucket && facts.is_fenced => condition_files::read_when_fenced(azs),
-            Some(azs) if has_bucket => condition_files::read(azs),
+            Some(azs) if has_bucket && facts.is_fenced => stored_conditions::read_when_fenced(azs),
+            Some(azs) if has_bucket => stored_conditions::read(azs),
             _ => Vec::new(),
         };
         health.conditions = in_order(found.into_iter().chain(of_backup).chain(panics::first()));

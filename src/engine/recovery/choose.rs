@@ -95,7 +95,7 @@ pub(crate) fn set_other_branches_aside(
             chosen.survey.key_store.check_key()?;
             forks_kept::check(&azs, &chosen.newest().past(), options)?;
         }
-        crate::engine::slot::side::break_files::add(
+        crate::engine::slot::side::stored_breaks::add(
             &azs,
             chosen.survey.geometry.volume,
             crate::base::states::HistoryBreak::Rewind,

@@ -23,7 +23,7 @@ use crate::engine::shipping::gate::{self, Applicant, FoundBackup};
 use crate::engine::shipping::home::Kinship;
 use crate::engine::shipping::own_writer;
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::backup_files;
+use crate::engine::slot::side::stored_backup;
 use crate::engine::writer::lifecycle::locking::SynchronousOpen;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{NO_BACKUP_OF_FORK, OpenError, RemoteError};
@@ -129,13 +129,13 @@ fn check_no_twin(azs: &Azs, own: Geometry, calls: &Calls, lineage: &Lineage) -> 
 
 /// Records the error in the backup note, so that other processes can see why the volume has no writer.
 fn note_failure(azs: &Azs, error: &OpenError) {
-    if let Some(note) = backup_files::read_note(&azs.paths)
+    if let Some(note) = stored_backup::read_note(&azs.paths)
         && !matches!(error, OpenError::Backup(RemoteError::Fenced { .. }))
     {
         let written_us = micros_of(wall_now()).max(note.written_us + 1);
         let note = BackupNote { is_away: true, error: Some(error.to_string().into()), written_us, ..(*note).clone() };
         // A failure to write the backup note is ignored, so that the caller gets the original error.
-        drop(backup_files::write(azs, &note));
+        drop(stored_backup::write(azs, &note));
     }
 }
 

@@ -35,7 +35,8 @@ use crate::engine::shipping::{BackupResult, comparison};
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::{backup_files, condition_files};
+use crate::engine::slot::side::backup_lock::is_backup_running;
+use crate::engine::slot::side::stored_backup;
 use crate::engine::slot::workers::start;
 use crate::engine::writer::lifecycle::open::{new_directories, new_id};
 use crate::error::{ErrorKind, OpenError, RemoteError};
@@ -123,7 +124,7 @@ impl LocalVolume {
         };
         let all = survey.ours().iter().filter_map(|slot| survey.files(slot)).flat_map(|files| &files.superblocks);
         let Some(newest) = survey.newest_superblock() else { return Ok(None) };
-        // The slots may have both a standby's superblock and a writer's superblock. If there is a `fenced` file without
+        // The slots may have both a standby's superblock and a writer's superblock. If there is a fence without
         // a term, the change from writer to standby was interrupted, so use the standby's superblock. Otherwise that
         // superblock is left over from before a promotion.
         let was_changing = azs.backup.fence.as_ref().is_some_and(|fence| fence.term == 0 && !fence.is_paused);
@@ -262,11 +263,11 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
                 following.mirror.jump_to(&state, Lsn::NONE, &following.log)?;
             }
         }
-        if following.mirror.azs.backup.note.is_some() {
-            condition_files::clear(&following.mirror.azs)?;
+        let stored = &following.mirror.azs.backup;
+        if stored.note.is_some() || stored.ended.is_some() {
+            stored_backup::end(&following.mirror.azs, Vec::new())?;
         }
-        backup_files::remove_note(&following.mirror.azs, Vec::new())?;
-        backup_files::remove_fence(&following.mirror.azs)?;
+        stored_backup::remove_fence(&following.mirror.azs)?;
         Ok(following)
     }
 
@@ -300,7 +301,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         let lineage = &self.log.lineage;
         let note = files.note.as_ref().filter(|note| note.term > 0 && note.bucket == bucket);
         let is_replaced = note.is_some_and(|note| gate::is_replaced(lineage, local.geometry.volume, note.term));
-        // If the `fenced` file is marked as paused, a switchover was interrupted. The bucket may then lack the
+        // If the fence is marked as paused, a switchover was interrupted. The bucket may then lack the
         // volume's last commits, so those commits must not be discarded.
         let is_given_up = files.fence.as_ref().is_some_and(|fence| !fence.is_paused);
         // Detect a bucket that lacks commits which this volume has already shipped. That happens if the volume has
@@ -329,7 +330,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
                 return Err(RemoteError::WouldDiscard { bucket, common }.into());
             }
         }
-        if !is_given_up && !is_replaced && condition_files::is_backup_running(azs) {
+        if !is_given_up && !is_replaced && is_backup_running(azs) {
             let why = "the volume is still the primary, and its backup is running; specify the standby's \
                     directories, or stop that process first";
             return Err(OpenError::Placement(why.into()).into());
@@ -340,7 +341,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         self.mirror.shipped = note.map_or(Lsn::MAX, |n| n.shipped.min(end_of_term(&self.log.spans, n.term)));
         // Record the volume as fenced, so that it cannot accidentally become a writer again.
         let fence = BackupNote { bucket, shipped: common, is_fenced: true, ..BackupNote::default() };
-        backup_files::write(&self.mirror.azs, &fence)?;
+        stored_backup::write(&self.mirror.azs, &fence)?;
         self.dropped = has_more.then_some((common, own.end));
         self.mirror.replace_state(common, self.mirror.shipped, &self.log)
     }

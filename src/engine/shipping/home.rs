@@ -7,8 +7,8 @@ use crate::base::printable::{PrintablePath, printable};
 use crate::config::placement::AzPaths;
 use crate::engine::remote::home::Home;
 use crate::engine::slot::placement::{each_az, in_time};
-use crate::engine::slot::side::backup_files;
 use crate::engine::slot::side::dir::{HAS_BIRTH_TIME, identity};
+use crate::engine::slot::side::stored_backup;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ impl Home {
         let boot = crc32fast::hash(if boot.is_empty() { &host } else { boot.as_bytes() }).into();
         let found = first_slots(paths);
         let (devices, inodes) = (found.map(|found| found.0), found.map(|found| found.1));
-        let noted = backup_files::read_note(paths).map(|note| note.token);
+        let noted = stored_backup::read_note(paths).map(|note| note.token);
         let token = noted.into_iter().chain(inodes).find(|token| *token != 0).unwrap_or(0);
         Home { host, paths: paths.clone(), inodes, devices, boot, token }
     }

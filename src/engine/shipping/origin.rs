@@ -20,7 +20,7 @@ use crate::engine::shipping::site_reporter::{FindingsFile, ReportedSite, primary
 use crate::engine::shipping::site_watch::SiteFindings;
 use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::backup_files;
+use crate::engine::slot::side::stored_backup;
 use crate::engine::writer::monitor::commit_mode::CommitMode;
 use crate::error::reason::Reason;
 use crate::error::{ErrorKind, FollowError, OpenError, ReadError, StuckKind};
@@ -149,7 +149,7 @@ impl ReportedVolume {
 
 impl ReportedSite for ReportedVolume {
     fn record(&mut self) -> Option<SiteRecord> {
-        let note = backup_files::read_note(&self.azs.paths).filter(|note| note.bucket == self.bucket)?;
+        let note = stored_backup::read_note(&self.azs.paths).filter(|note| note.bucket == self.bucket)?;
         primary_record(&self.azs, self.volume, &note, &self.conditions_of_writer().unwrap_or_default())
     }
 
@@ -294,7 +294,7 @@ impl Origin for JoinedOrigin<'_> {
 
     fn deliver_note(&self, note: &BackupNote, is_own: bool) -> BackupResult<()> {
         if is_own {
-            let written = self.if_here(|| backup_files::write(&self.azs, note));
+            let written = self.if_here(|| stored_backup::write(&self.azs, note));
             *self.told.borrow_mut() = Some((note.clone(), 0));
             self.tell_new_writer();
             written?.transpose()?;

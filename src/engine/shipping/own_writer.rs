@@ -25,7 +25,7 @@ use crate::engine::shipping::site_reporter::{
 };
 use crate::engine::shipping::site_watch::{self, SiteFindings};
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::{backup_files, condition_files};
+use crate::engine::slot::side::{stored_backup, stored_conditions};
 use crate::engine::writer::Writer;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::monitor::commit_mode::CommitMode;
@@ -61,7 +61,7 @@ pub fn start(volume: &OpenVolume, backup: Backup) {
         let w = &origin.writer;
         // Clear the condition that an earlier backup has stopped, because this backup replaces it. Ignore a failure: if
         // the disks refuse writes, writing the backup note fails too.
-        drop(condition_files::set(origin.azs(), ConditionKind::BackupStopped, None));
+        drop(stored_conditions::set(origin.azs(), ConditionKind::BackupStopped, None));
         let result = panics::caught(|| {
             let site = ReportedWriter { files: origin.files.clone(), findings: FindingsFile::default() };
             let reporter = SiteReporter::start(Calls(origin.bucket.clone()), site)?;
@@ -118,7 +118,7 @@ impl NoteFiles {
         // volume, which has no files.
         if *written < note.written_us && self.are_own() && self.azs.present().iter().any(Option::is_some) {
             *written = note.written_us;
-            backup_files::write(&self.azs, note)?;
+            stored_backup::write(&self.azs, note)?;
         }
         Ok(())
     }
@@ -214,11 +214,11 @@ impl OwnWriter {
         if let Some(note) = self.writer.backup.note()
             && self.azs().backup.note.is_none()
         {
-            // Ignore a failure to write the backup note or the condition file: the writer still reports the backup's
+            // Ignore a failure to write the backup note or the condition: the writer still reports the backup's
             // error in its health, and when it is closed.
             drop(self.files.write(&note));
         }
-        drop(condition_files::set(self.azs(), ConditionKind::BackupStopped, Some(cause.into())));
+        drop(stored_conditions::set(self.azs(), ConditionKind::BackupStopped, Some(cause.into())));
     }
 
     /// Offers the primary role to a standby that is ready, if that was requested. After an error the standbys wait for

@@ -9,7 +9,7 @@ use crate::engine::remote::site_table::{self, SiteRecord, Sites};
 use crate::engine::remote::{RemoteResult, ownership};
 use crate::engine::shipping::site_watch::{SiteFindings, SiteWatch};
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::condition_files;
+use crate::engine::slot::side::stored_conditions;
 use crate::error::{OpenError, RemoteError};
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::panics;
@@ -252,13 +252,13 @@ impl FindingsFile {
             return;
         }
         let kind = ConditionKind::SiteNotReady;
-        let stored = condition_files::read_of(azs, [kind]).pop().map(|stored| stored.cause);
+        let stored = stored_conditions::read_of(azs, [kind]).pop().map(|stored| stored.cause);
         let wanted = cause.map(|cause| Condition::new(kind, cause).cause);
         self.is_absent = stored.is_none() && wanted.is_none();
         if stored != wanted {
             // Ignore a failure: the write is retried at the next report, and other conditions report disks that refuse
             // writes.
-            drop(condition_files::set(azs, kind, wanted.map(Into::into)));
+            drop(stored_conditions::set(azs, kind, wanted.map(Into::into)));
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::engine::control::control_socket;
 use crate::engine::control::control_socket::ControlServer;
 use crate::engine::slot::lock_files::WriterLocks;
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::{backup_files, new_disks};
+use crate::engine::slot::side::record;
 use std::os::fd::RawFd;
 use std::path::Path;
 use uuid::Uuid;
@@ -52,21 +52,18 @@ impl AzFiles {
 
     /// Gives a slot that has rejoined, and its AZ, the files that they lack. `had_failed` is true of the whole AZ.
     pub fn rejoined(&self, azs: &Azs, slot: Slot, volume: Uuid, had_failed: bool) {
-        self.renew(azs, &azs.paths[azs.paths.az_of(slot)], had_failed);
+        self.renew(&azs.paths[azs.paths.az_of(slot)], had_failed);
         let locked = self.locks.lock().azs();
         let sources =
             Slot::ALL.into_iter().filter(|slot| locked.contains(&azs.paths[azs.paths.az_of(*slot)])).collect();
         // Ignore a failure: a condition reports the missing settings, and a scrub or the next open tries again.
-        drop(new_disks::fill(&azs.paths, sources, SlotSet::NONE.with(slot), volume, self.file_mode));
+        drop(record::fill(&azs.paths, sources, SlotSet::NONE.with(slot), volume, self.file_mode));
     }
 
     /// Recreates the writer's files in an AZ whose directory was replaced. Otherwise no process could find the writer
     /// once all AZs were replaced.
-    fn renew(&self, azs: &Azs, az: &Path, had_failed: bool) {
+    fn renew(&self, az: &Path, had_failed: bool) {
         WriterLocks::renew(&self.locks, az, self.file_mode);
-        let all = self.locks.lock().azs();
-        // Ignore a failure: the other AZs still have the backup note, and the next open or upload tries again.
-        drop(backup_files::renew(az, &all, self.file_mode, azs.writer.clone()));
         if self.server.lock().is_none() || !had_failed && control_socket::is_in(az, self.epoch) {
             return;
         }

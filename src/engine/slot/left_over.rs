@@ -4,7 +4,7 @@
 use crate::base::lsn::SLOTS;
 use crate::config::placement::FORKS;
 use crate::engine::disk::file::sync_dir;
-use crate::engine::format::file_name::{FileName, is_system_entry};
+use crate::engine::format::file_name::{FileName, METADATA, is_system_entry};
 use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::quorum::READ_QUORUM;
 use crate::error::SuperFault;
@@ -45,7 +45,7 @@ pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
         };
         for entry in entries {
             let entry = entry.ok()?;
-            if is_system_entry(entry.file_name()) {
+            if is_system_entry(entry.file_name()) || is_record(&entry) {
                 continue;
             }
             match entry.file_name().to_str().and_then(FileName::parse)? {
@@ -68,6 +68,10 @@ pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
     }
     // Log files without a superblock could be a damaged volume, so they count as leftovers only in an unfinished clone.
     (found == LeftOver::Clone || !has_log).then_some(found)
+}
+
+fn is_record(entry: &fs::DirEntry) -> bool {
+    METADATA.iter().any(|name| entry.file_name() == *name)
 }
 
 /// Whether this is the first superblock of a new volume, which is written before there is any log.
@@ -100,7 +104,7 @@ fn clear_slot(slot: &Path, superblocks: bool) -> io::Result<()> {
     for entry in entries {
         let entry = entry?;
         let name = entry.file_name().to_str().and_then(FileName::parse);
-        if name.is_some_and(|name| matches!(name, FileName::Epoch(_)) == superblocks) {
+        if name.is_some_and(|name| matches!(name, FileName::Epoch(_)) == superblocks) || is_record(&entry) {
             fs::remove_file(entry.path())?;
         }
     }

@@ -12,13 +12,14 @@ use crate::engine::disk::file_system;
 use crate::engine::disk::owner::{self, Owner};
 use crate::engine::disk::short_timeout::AnswerDeadline;
 use crate::engine::disk::slot_disks::SlotDisks;
-use crate::engine::format::file_name::{HAS_FORK, is_system_entry};
+use crate::engine::format::file_name::is_system_entry;
 use crate::engine::format::superblock;
 use crate::engine::slot::fork_places::parent_of;
 use crate::engine::slot::layout::{self, SlotNames};
 use crate::engine::slot::left_over;
-use crate::engine::slot::side::backup_files::BackupFiles;
 use crate::engine::slot::side::dirs::SideDirs;
+use crate::engine::slot::side::record::MetadataSlots;
+use crate::engine::slot::side::stored_backup::StoredBackup;
 use crate::engine::slot::side::successor::SuccessorCheck;
 use crate::error::OpenError;
 use crate::health::disks::DiskLayout;
@@ -53,10 +54,10 @@ pub(crate) struct Azs {
     pub file_mode: u32,
     /// The user account that owns most of the slots' directories.
     pub owner: Owner,
-    /// The backup note and the fence file, as they were when the volume was opened.
-    pub backup: BackupFiles,
-    /// Set if these AZs were opened by a writer. Keeps that writer from overwriting a newer writer's changes to side
-    /// files.
+    /// The backup note and the fence, as they were when the volume was opened.
+    pub backup: StoredBackup,
+    /// Set if these AZs were opened by a writer. Keeps that writer from overwriting a newer writer's changes to the
+    /// metadata.
     pub writer: Option<Arc<SuccessorCheck>>,
 }
 
@@ -176,7 +177,7 @@ impl Azs {
             layout::check_move_finished(path)?;
             must_be_directory(path)?;
             let probe = probe(path, allow_volatile, allow_remote)?;
-            Ok((SlotNames::of(path), probe, superblock_mode(path), Owner::of_slots_in(path), BackupFiles::load(path)))
+            Ok((SlotNames::of(path), probe, superblock_mode(path), Owner::of_slots_in(path)))
         };
         let (answers, silent) = each_az(paths.all(), check);
         let names = answers.each_ref().map(|answer| Some(&answer.as_ref()?.as_ref().ok()?.0));
@@ -184,13 +185,11 @@ impl Azs {
         layout::check_count(&paths, names)?;
         let mut refused = None;
         let mut modes = Vec::new();
-        let mut notes = Vec::new();
         let mut owners = Vec::new();
         for (found, answer) in probes.iter_mut().zip(answers) {
             match answer {
-                Some(Ok((_, probe, mode, of_slots, files))) => {
+                Some(Ok((_, probe, mode, of_slots))) => {
                     owners.extend(of_slots);
-                    notes.push(files);
                     *found = Some(probe);
                     modes.extend(mode);
                 }
@@ -213,10 +212,9 @@ impl Azs {
         }
         let file_mode = 0o600 | modes.into_iter().reduce(|a, b| a & b).unwrap_or(0) & 0o044;
         let owner = Owner::most_common(&owners).unwrap_or_else(Owner::this_process);
-        let backup = BackupFiles::of_all(notes);
         let of_devices = probes.iter().flatten().map(|probe: &Probe| (probe.device, probe.disks.clone()));
         let disks = Arc::new(SlotDisks::new(of_devices.collect()));
-        Ok(Azs {
+        let azs = Azs {
             paths,
             is_single: placement.is_single(),
             probes,
@@ -226,9 +224,10 @@ impl Azs {
             allow_remote,
             file_mode,
             owner,
-            backup,
+            backup: StoredBackup::default(),
             writer: None,
-        })
+        };
+        Ok(Azs { backup: StoredBackup::of(&MetadataSlots::of(&azs).read_briefly().current), ..azs })
     }
 
     /// The AZs of a temporary volume: none is present.
@@ -243,7 +242,7 @@ impl Azs {
             allow_remote: false,
             file_mode: 0o600,
             owner: Owner::this_process(),
-            backup: BackupFiles::default(),
+            backup: StoredBackup::default(),
             writer: None,
         }
     }
@@ -300,9 +299,9 @@ impl Azs {
         self.probes[self.paths.az_of(slot)].as_ref()
     }
 
-    /// The directories for side files: the AZs that were found.
+    /// The AZs that were found.
     pub fn side_dirs(&self) -> SideDirs {
-        SideDirs::of_azs(self.present()).of_writer(self.writer.clone())
+        SideDirs::of_azs(self.present())
     }
 
     /// The smallest block that all devices write directly: 4 KiB or more.
@@ -498,14 +497,14 @@ fn must_be_empty(path: &Path, left_over: &[PathBuf]) -> Result<(), OpenError> {
 }
 
 /// Whether this directory entry is a leftover from an interrupted creation of a volume. Leftovers are AZ and slot
-/// directories that hold no slot files, a list of forks, and lock files. A lock file counts even if a process still
+/// directories that hold no slot files, and lock files. A lock file counts even if a process still
 /// holds it, because the new creation then fails to take the lock.
 fn is_left_over(entry: &fs::DirEntry, left_over: &[PathBuf]) -> bool {
     let name = entry.file_name();
     let kind = entry.file_type();
     let named = |with: &str| name.to_str().is_some_and(|name| name.starts_with(with));
     match kind {
-        Ok(kind) if kind.is_file() || kind.is_socket() => named("lock-") || named(HAS_FORK),
+        Ok(kind) if kind.is_file() || kind.is_socket() => named("lock-"),
         Ok(_) if std::path::absolute(entry.path()).is_ok_and(|dir| left_over.contains(&dir)) => true,
         Ok(kind) if kind.is_dir() && (named("az-") || named("slot-")) => {
             let is_harmless =

@@ -18,12 +18,12 @@ use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::{Azs, in_time, probe};
 use crate::engine::slot::set_aside::move_to;
-use crate::engine::slot::side::new_disks;
 use crate::error::{OpenError, ReplaceError};
 use rustix::fs::CWD;
 use std::ffi::OsString;
 use std::fs;
-use std::io::{self, Read};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
@@ -42,8 +42,6 @@ fn ask<T: Send + 'static>(directory: &Path, call: impl FnOnce(&Path) -> Option<T
 /// A replacement of a slot's or an AZ's directory that was checked and can be carried out.
 #[derive(Debug)]
 pub(crate) struct Replacement {
-    volume: Uuid,
-    file_mode: u32,
     owner: Owner,
     /// The path that is replaced: that of a slot in its AZ, or that of the AZ itself.
     place: PathBuf,
@@ -93,7 +91,7 @@ impl Azs {
             _ => target,
         };
         self.check_owner_can_reach(&target, az)?;
-        Ok(Replacement { target, place, volume, file_mode: self.file_mode, owner: self.owner_at(az) })
+        Ok(Replacement { target, place, owner: self.owner_at(az) })
     }
 
     /// Checks whether `directory` can take the place of an AZ's directory: all of its slots must lie there. Changes
@@ -120,7 +118,7 @@ impl Azs {
         }
         let is_there = fs::canonicalize(&place).is_ok_and(|old| old == target);
         let owner = self.owner_at(&place);
-        Ok((!is_there).then_some(Replacement { place, target, volume, file_mode: self.file_mode, owner }))
+        Ok((!is_there).then_some(Replacement { place, target, owner }))
     }
 
     /// The volume's owner. Prefers the account that owns the directory `az` now, unless that is root, because ownership
@@ -178,10 +176,6 @@ impl Replacement {
             let above = self.target.parent().unwrap_or(&self.target);
             sync_dir(above).map_err(io_at(above))?;
         }
-        // If the old disk hangs, there is nothing to copy.
-        let (target, volume, mode) = (self.target.clone(), self.volume, self.file_mode);
-        let copied = ask(place, move |place| Some(new_disks::carry_over(place, &target, volume, mode)));
-        copied.transpose().map_err(io_at(&self.target))?;
         if link.is_symlink() {
             // Remove the symbolic link that an interrupted replacement of this directory has left behind.
             fs::remove_file(&link).map_err(io_at(&link))?;
@@ -295,9 +289,12 @@ pub(super) fn volume_in(slot: &Path) -> Option<Uuid> {
         matches!(name.to_str().and_then(FileName::parse), Some(FileName::Epoch(_)))
     });
     epochs.into_iter().find_map(|e| {
-        let mut bytes = Vec::new();
-        fs::File::open(e.path()).ok()?.take(2 * superblock::PLACE as u64).read_to_end(&mut bytes).ok()?;
-        Superblock::newest(&bytes).ok().map(|s| s.geometry.volume)
+        let file = fs::File::open(e.path()).ok()?;
+        let mut place = vec![0; superblock::PLACE];
+        [0, superblock::PLACE as u64].into_iter().find_map(|offset| {
+            file.read_exact_at(&mut place, offset).ok()?;
+            Some(Superblock::decode(&place).ok()?.geometry.volume)
+        })
     })
 }
 

@@ -15,7 +15,8 @@ use crate::engine::recovery::read_keys;
 use crate::engine::seal::family::ForkKey;
 use crate::engine::slot::lock_files::{self, WriterLocks};
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::{backup_files, condition_files};
+use crate::engine::slot::side::backup_lock::is_backup_running;
+use crate::engine::slot::side::stored_backup;
 use crate::engine::writer::past::timeline::PagePause;
 use crate::error::{AskError, ErrorKind, ForkError, ForksLeft, HistoryError, KeyError, OpenError};
 use crate::health::Health;
@@ -280,7 +281,7 @@ impl Volume {
             return Ok(None);
         }
         // Without a control socket, the writer knows nothing of a backup that has begun since the open.
-        let stored = || Some(backup_files::read_note(&self.handle.azs()?.paths)?.bucket.clone());
+        let stored = || Some(stored_backup::read_note(&self.handle.azs()?.paths)?.bucket.clone());
         let Some(bucket) = writer.backup.note().map(|note| note.bucket).or_else(stored) else { return Ok(None) };
         let pause = writer.pause_until_shipped(self.backup_wait()).ok_or(KeyError::Unshipped { bucket })?;
         // A fork may have been opened or created during that wait.
@@ -291,7 +292,7 @@ impl Volume {
     /// How long the volume's first key waits for the backup. Paused commits must not reach their own timeout meanwhile.
     fn backup_wait(&self) -> Duration {
         let writer = &self.handle.writer;
-        let runs = writer.backup.has_shipper() || self.handle.azs().is_some_and(condition_files::is_backup_running);
+        let runs = writer.backup.has_shipper() || self.handle.azs().is_some_and(is_backup_running);
         if runs { BACKUP_WAIT_MAX.min(writer.options.stall_max / 2) } else { Duration::ZERO }
     }
 

@@ -22,7 +22,7 @@ use crate::engine::shipping::forks::followers::{claim_family, fetch_all};
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::az_paths;
-use crate::engine::slot::side::{backup_files, left_out_files};
+use crate::engine::slot::side::{stored_backup, stored_forks};
 use crate::engine::slot::workers::start;
 use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::error::{ErrorKind, OpenError, ReadError};
@@ -136,7 +136,10 @@ pub fn open_forks(
     }
     let azs = parent.azs(options)?;
     let present = fork_places::names(&azs)?;
-    left_out_files::write(&azs, held.iter().filter(|(_, name)| !present.contains(name)).map(|(id, _)| *id).collect())
+    stored_forks::write_left_out(
+        &azs,
+        held.iter().filter(|(_, name)| !present.contains(name)).map(|(id, _)| *id).collect(),
+    )
 }
 
 fn open_fork(
@@ -153,7 +156,7 @@ fn open_fork(
         for inner in &fork.forks()? {
             open_fork(inner, false, options, kind, check, skipped)?;
         }
-        return backup_files::remove_fence(&fork.azs(options)?);
+        return stored_backup::remove_fence(&fork.azs(options)?);
     }
     check_drops_nothing(fork, options, check, Lsn::NONE)?;
     open_forks(fork, options, kind, check, skipped)?;

@@ -7,7 +7,7 @@ use crate::engine::remote::objects::Lineage;
 use crate::engine::shipping::gate::{self, Applicant, FoundBackup};
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::condition_files;
+use crate::engine::slot::side::backup_lock::is_backup_running;
 use crate::health::condition::{Condition, ConditionKind, in_order};
 use crate::health::{Health, panics};
 use crate::volume::reader::Reader;
@@ -58,10 +58,7 @@ impl Reader {
         let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
         let Some(azs) = self.inner.azs() else { return Ok(None) };
         let is_closed_primary = health.holder.is_none() && !is_standby && azs.backup.fence.is_none();
-        if health.backup.is_none() && azs.backup.ended.is_none()
-            || !is_closed_primary
-            || condition_files::is_backup_running(azs)
-        {
+        if health.backup.is_none() && azs.backup.ended.is_none() || !is_closed_primary || is_backup_running(azs) {
             return Ok(None);
         }
         if self.is_fork() {

@@ -26,7 +26,7 @@ use crate::engine::shipping::forks::followers::{ForkFollowers, claim_family, fet
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::site_reporter::{SiteReporter, site_name};
 use crate::engine::shipping::vacancy::Vacancy;
-use crate::engine::slot::side::{backup_files, break_files};
+use crate::engine::slot::side::{stored_backup, stored_breaks};
 use crate::error::ErrorKind;
 use crate::error::reason::Reason;
 use crate::error::{NO_BACKUP_OF_FORK, OpenError, RemoteError};
@@ -379,7 +379,7 @@ impl Standby {
             let note =
                 BackupNote { term: owned.lineage.term, acknowledged: owned.shipped, ..BackupNote::of(&backup, None) };
             let note = BackupNote { position: owned.lineage.first().from, shipped: owned.shipped, ..note };
-            backup_files::write(&following.mirror.azs, &note)?;
+            stored_backup::write(&following.mirror.azs, &note)?;
         }
         let options = options.backup(Backup { promoted: owned.as_ref().map(|owned| owned.lineage.term), ..backup });
         let loses_nothing = end.is_some()
@@ -392,7 +392,7 @@ impl Standby {
         // Record the promotion as a `HistoryBreak`, which tells programs that the contents may differ from what they
         // last saw. Do so before opening the volume, because the open may make the volume a primary and then fail. The
         // promotion is valid even if recording fails.
-        drop(break_files::add(&following.mirror.azs, following.mirror.shown.geometry.volume, kind));
+        drop(stored_breaks::add(&following.mirror.azs, following.mirror.shown.geometry.volume, kind));
         drop(following);
         let volume = promotion::open(&self.at, &options, self.bucket.name(), kind)?;
         if synchronous.is_none() {

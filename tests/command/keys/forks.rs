@@ -97,8 +97,8 @@ fn each_new_encrypted_volume_lists_its_forks_without_the_key() {
     ok(&["fork", db, "new", "--key", key]);
     ok(&["fork", db, "new", "--reset", "--key", key]);
     // A clone that was killed leaves its list behind.
-    std::fs::create_dir_all(at("clone/az-0")).unwrap();
-    std::fs::write(at("clone/az-0/has-fork-list"), "").unwrap();
+    std::fs::create_dir_all(at("clone/az-0/slot-0")).unwrap();
+    std::fs::write(at("clone/az-0/slot-0/metadata"), "").unwrap();
     ok(&["clone", db, &at("clone"), "--key", key]);
     ok(&["backup", "run", db, url, "--once", "--plain", "--key", key]);
     ok(&["restore", url, &at("restored"), "--wait", "--key", key]);

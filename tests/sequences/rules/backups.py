@@ -1,6 +1,7 @@
 """Backups, restores and standbys."""
 
 import json
+import re
 from pathlib import Path
 
 from call import BUCKET, FORM, POINT, TARGET, Refused, rule, skip_if, url
@@ -68,7 +69,9 @@ def backup_run(call, name):
 
 
 def note_times(call):
-    return {path.stat().st_mtime_ns for disk in call.family.disks for path in Path(disk).glob("backup")}
+    """The versions of the note in the metadata record."""
+    files = (path for disk in call.family.disks for path in Path(disk).glob("slot-?/metadata*"))
+    return {version for path in files for version in re.findall(rb"(.{8})\x06\0\0\0backup", path.read_bytes(), re.DOTALL)}
 
 
 def is_shipping(call, name, earlier_times):

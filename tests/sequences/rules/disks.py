@@ -53,6 +53,8 @@ def upkeep(call):
 def needs_list_of_forks(call):
     """Without the key, a check fails until this release has written a list of the forks."""
     has_list = any(any(Path(disk).glob("has-fork-*")) for disk in call.family.disks)
+    files = (path for disk in call.family.disks for path in Path(disk).glob("slot-?/metadata*"))
+    has_list = has_list or any(b"\x05\0\0\0forks" in path.read_bytes() for path in files)
     call.may_fail_if(call.key is None and call.family.is_encrypted_by_earlier_release and not has_list)
 
 

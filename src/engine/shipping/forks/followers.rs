@@ -15,7 +15,7 @@ use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::following::{Following, Promotion};
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::fork_list_files;
+use crate::engine::slot::side::stored_forks;
 use crate::error::{OpenError, RemoteError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -70,7 +70,7 @@ impl FollowedParent {
     /// Copies the list of forks to the disks, for checks without a key.
     fn record_list(&self) -> BackupResult<()> {
         let existing = self.list.iter().filter(|fork| fork.exists()).map(|fork| (fork.id, fork.name.clone()));
-        Ok(fork_list_files::write(&self.azs, existing.collect())?)
+        Ok(stored_forks::write(&self.azs, existing.collect())?)
     }
 
     /// Deletes the local copies of removed forks. Returns false if a copy stays because it is in use.

@@ -13,7 +13,7 @@ use crate::engine::shipping::origin::tell_writer;
 use crate::engine::shipping::stored_states::StoredState;
 use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::backup_files;
+use crate::engine::slot::side::stored_backup;
 use crate::error::{OpenError, RemoteError};
 
 /// Fences a fork, and tells its running writer to stop.
@@ -21,7 +21,7 @@ pub fn fence(azs: &Azs, bucket: &Bucket) -> BackupResult<()> {
     if azs.backup.fence.is_none() {
         let last = azs.backup.note.as_deref().cloned().unwrap_or_default();
         let fence = BackupNote { bucket: bucket.name().into(), is_fenced: true, is_paused: false, ..last };
-        backup_files::write(azs, &fence)?;
+        stored_backup::write(azs, &fence)?;
         // Ignore a failure to notify the writer. It then runs until it closes, and the health check reports that the
         // fork is fenced.
         drop(tell_writer(azs, Some(&fence)));

@@ -17,7 +17,7 @@ use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Origin, ShipperOrder, tell_writer};
 use crate::engine::shipping::shipper::Shipper;
 use crate::engine::slot::lock_files;
-use crate::engine::slot::side::backup_files;
+use crate::engine::slot::side::stored_backup;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{OpenError, RemoteError};
 use crate::health::event::Event;
@@ -211,7 +211,7 @@ impl ForkUpload {
             note.hold = 0;
         }
         note.written_us = micros_of(wall_now()).max(note.written_us + 1);
-        backup_files::write(&azs, &note)?;
+        stored_backup::write(&azs, &note)?;
         // If the writer cannot be notified, readers still find the backup note in the files.
         drop(tell_writer(&azs, Some(&note)));
         Ok(())

@@ -6,7 +6,7 @@ use crate::engine::format::backup_note::{BackupNote, FormerBucket};
 use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::departure::{self, Departure, FormerState};
 use crate::engine::shipping::error::BackupError;
-use crate::engine::slot::side::backup_files;
+use crate::engine::slot::side::stored_backup;
 
 impl Shipper<'_> {
     pub(super) fn departure(&self) -> Departure {
@@ -68,7 +68,7 @@ impl Shipper<'_> {
         if !self.was_attached || self.note.is_fenced || is_alone {
             return;
         }
-        if let Some(other) = backup_files::read_note(&azs.paths).filter(|other| other.bucket != self.note.bucket) {
+        if let Some(other) = stored_backup::read_note(&azs.paths).filter(|other| other.bucket != self.note.bucket) {
             self.note.replace(&other);
             self.announce_departure();
             // The report of this site clears the mark too, so a failure only delays that.

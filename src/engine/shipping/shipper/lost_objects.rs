@@ -14,8 +14,8 @@ use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::inventory::{BucketInventory, PassOutcome, ShippedLog};
 use crate::engine::shipping::origin::{Origin, POLL_INTERVAL, ShipperOrder};
 use crate::engine::shipping::{BackupResult, wall_seconds};
-use crate::engine::slot::side::condition_files;
-use crate::engine::slot::side::inventory_file::{self, PassTimes, StoredInventory};
+use crate::engine::slot::side::stored_conditions;
+use crate::engine::slot::side::stored_inventory::{self, PassTimes, StoredInventory};
 use crate::error::OpenError;
 use crate::health::condition::ConditionKind;
 use crate::health::event::Event;
@@ -78,7 +78,7 @@ fn needs_final_pass(times: PassTimes, now: u64, check: FinalCheck) -> bool {
 
 impl InventorySchedule {
     pub fn new(origin: &dyn Origin, now: Instant, restore_tests: Duration) -> InventorySchedule {
-        let stored = if origin.reader().geometry().is_fork { None } else { inventory_file::read(origin.azs()) };
+        let stored = if origin.reader().geometry().is_fork { None } else { stored_inventory::read(origin.azs()) };
         let pause = pause_after(0, restore_tests);
         let wall = wall_seconds();
         let first = PassTimes { ended: wall, pause: pause.as_secs(), concluded: wall };
@@ -130,7 +130,7 @@ impl InventorySchedule {
     fn store(&mut self, origin: &dyn Origin) {
         let stored = StoredInventory { times: self.times, checked: self.inventory.checked() };
         // If the volume's directories cannot be written, they have their own condition.
-        self.is_stored = inventory_file::write(origin.azs(), stored).is_ok();
+        self.is_stored = stored_inventory::write(origin.azs(), stored).is_ok();
     }
 }
 
@@ -153,7 +153,7 @@ fn next_cause(recorded: Option<StoredCause>, found: Option<StoredCause>) -> Opti
 /// Raises or ends the condition.
 fn record(origin: &dyn Origin, found: Option<StoredCause>) -> Result<(), OpenError> {
     let kind = ConditionKind::VerifyFailed;
-    let recorded = condition_files::read_of(origin.azs(), [kind]).pop().map(|condition| condition.stored_cause());
+    let recorded = stored_conditions::read_of(origin.azs(), [kind]).pop().map(|condition| condition.stored_cause());
     let cause = next_cause(recorded.clone(), found);
     if cause == recorded {
         return Ok(());
@@ -162,7 +162,7 @@ fn record(origin: &dyn Origin, found: Option<StoredCause>) -> Result<(), OpenErr
     if recorded.is_none() && origin.commit_mode().is_none() {
         origin.report(Event::ConditionBegan { kind });
     }
-    condition_files::set(origin.azs(), kind, cause)
+    stored_conditions::set(origin.azs(), kind, cause)
 }
 
 impl Shipper<'_> {

@@ -4,7 +4,7 @@ use super::Shipper;
 use crate::base::lsn::Lsn;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::{BackupResult, wall_seconds};
-use crate::engine::slot::side::condition_files;
+use crate::engine::slot::side::stored_conditions;
 use crate::error::RemoteError;
 use crate::health::condition::ConditionKind;
 use crate::health::event::Event;
@@ -91,7 +91,7 @@ impl Shipper<'_> {
                 });
                 // Ignore a failure to record the condition: the backup note cannot be written then either, and
                 // `send_note` reports that.
-                drop(condition_files::set(self.origin.azs(), ConditionKind::DrillFailed, failure));
+                drop(stored_conditions::set(self.origin.azs(), ConditionKind::DrillFailed, failure));
                 self.origin.report(Event::BackupDrilled { lsn, passed: result.is_ok() });
                 self.maintenance.test_error = error;
             } else if let Err(BackupError::Remote(refusal @ RemoteError::Unavailable { .. })) = result {

@@ -4,7 +4,7 @@
 //! directory there as a leftover, even without an encryption key, and the next scrub deletes it.
 
 use crate::config::placement::FORKS;
-use crate::engine::format::file_name::{FileName, SETTINGS};
+use crate::engine::format::file_name::{FileName, is_metadata};
 use crate::engine::format::superblock::Geometry;
 use crate::engine::slot::forks::directories::{ForkTree, REMOVED};
 use crate::engine::slot::forks::files::{ForkFiles, slots_in, unless_missing};
@@ -192,7 +192,7 @@ fn delete_moved_slots(files: &dyn ForkFiles, own: &Path, fork: Option<Geometry>)
 /// to.
 pub(super) fn delete_slot(files: &dyn ForkFiles, slot: &Path) -> io::Result<()> {
     let mut names = files.names(slot)?;
-    names.retain(|name| FileName::parse(name).is_some() || name.trim_end_matches(".new") == SETTINGS);
+    names.retain(|name| FileName::parse(name).is_some() || is_metadata(name));
     names.sort_by_key(|name| matches!(FileName::parse(name), Some(FileName::Epoch(_))));
     for name in &names {
         files.remove_file(&slot.join(name))?;

@@ -10,7 +10,8 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Slot;
 use crate::config::placement::{AzPaths, FORKS, Placement, is_fork_name};
 use crate::engine::format::file_name::{FileName, SECRETS};
-use crate::engine::format::settings::SettingsRecord;
+use crate::engine::format::metadata::SETTINGS;
+use crate::engine::format::settings;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::seal::secret_text;
 use crate::engine::slot::forks::directories::{ForkTree, NEW, OLD};
@@ -19,12 +20,10 @@ use crate::engine::slot::forks::places::parent_of;
 use crate::engine::slot::forks::removal::{delete_directories, sync_above};
 use crate::engine::slot::forks::{identity, links};
 use crate::engine::slot::placement::{az_paths, each_az, in_time, io_at};
-use crate::engine::slot::side::dir::DiskDir;
-use crate::engine::slot::side::dirs::SideDirs;
+use crate::engine::slot::side::dir::{DiskDir, SideDir};
+use crate::engine::slot::side::record::{Assurance, MetadataSlots};
 use crate::engine::slot::side::secret_files::SecretFile;
-use crate::engine::slot::side::settings_file::SettingsFile;
-use crate::engine::slot::side::{SideCopy, SideFile};
-use crate::error::{ForkError, OpenError};
+use crate::error::{ForkError, OpenError, SettingsError};
 use std::io;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
@@ -182,26 +181,24 @@ impl ForkSwap<'_> {
         rekey: impl Fn(&str, String) -> String + Clone + Send + Sync + 'static,
     ) -> Result<(), OpenError> {
         let old = self.volume_in(CURRENT)?.map(|old| old.volume);
-        let slots = |prefix| SideDirs::of_slots(self.all(prefix).slots());
-        let file = SettingsFile { volume: None, mode };
-        let copies = file.copies(&slots(CURRENT));
+        let read = |prefix, volume| MetadataSlots::of_slots(self.all(prefix).slots(), mode).of_volume(volume).read();
         // Accept even a single copy of the settings, because a reset must also work for a fork that has lost most of
         // its slots.
-        let own = copies.iter().filter_map(SideCopy::good).filter(|record| old.is_none_or(|old| old == record.volume));
-        if let Some(record) = own.max_by_key(|record| record.version) {
-            let mut record = SettingsRecord { volume: new, ..record.clone() };
-            secret_text::convert_settings(&mut record.settings, &rekey);
-            file.write(&slots(NEW), record)?;
+        if let Some(mut values) = read(CURRENT, old).current.text(SETTINGS).and_then(settings::decode) {
+            secret_text::convert_settings(&mut values, &rekey);
+            let too_long = || io_at(&self.all(NEW)[0])(io::Error::other(SettingsError::Undecodable));
+            let text = settings::encode(&values).ok_or_else(too_long)?;
+            read(NEW, Some(new)).write([(SETTINGS, text.into())], Assurance::Quorum)?;
         }
         for from in self.existing(CURRENT)? {
             let to = from.with_file_name(self.entry(NEW));
             let rekey = rekey.clone();
             in_time(&from, move |from| {
                 for name in SECRETS {
-                    let found = DiskDir::open(from).and_then(|from| SecretFile(name).try_load(&from));
+                    let found = DiskDir::open(from).and_then(|from| SecretFile(name).load(&from));
                     let Some(secret) = found.map_err(io_at(&from.join(name)))? else { continue };
                     let secret = rekey(name, secret);
-                    DiskDir::open(&to).and_then(|to| SecretFile(name).store(&to, &secret)).map_err(io_at(&to))?;
+                    DiskDir::open(&to).and_then(|to| to.write_secret(name, &secret)).map_err(io_at(&to))?;
                 }
                 Ok(())
             })?;

@@ -88,8 +88,7 @@ impl SideDirs {
         SideDirs { places, needed, needs_slots: false, waiting: Waiting::InTurn, writer: None }
     }
 
-    /// Makes each change of a side file first check whether `writer` has been replaced, so that it cannot undo the
-    /// newer writer's changes.
+    /// Makes each change of a slot's record first check whether `writer` has been replaced.
     pub fn of_writer(self, writer: Option<Arc<SuccessorCheck>>) -> SideDirs {
         SideDirs { writer, ..self }
     }
@@ -168,8 +167,12 @@ impl SideDirs {
             .filter_map(|(answer, place)| Some(SideError { path: place.as_ref()?.path(), source: answer.err()? }));
         // Among the failures, prefer to report a busy lock, because it may be free at the next attempt.
         let failure = failures.min_by_key(|failure| failure.source.kind() != io::ErrorKind::WouldBlock);
-        let path = self.places.iter().flatten().next().map(SideLocation::path).unwrap_or_default();
-        Err(failure.unwrap_or(SideError { path, source: io::ErrorKind::TimedOut.into() }))
+        Err(failure.unwrap_or_else(|| self.error(io::ErrorKind::TimedOut.into())))
+    }
+
+    /// An error that concerns all directories. It names the first.
+    pub fn error(&self, source: io::Error) -> SideError {
+        SideError { path: self.places.iter().flatten().next().map(SideLocation::path).unwrap_or_default(), source }
     }
 
     /// Runs `change` in each directory, and returns the directories in which it succeeded. They stay open, so any locks

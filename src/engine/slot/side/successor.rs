@@ -1,5 +1,5 @@
-//! Checks whether a newer writer has taken over. A writer checks this before it changes a side file, because the newer
-//! writer may already have changed that file.
+//! Checks whether a newer writer has taken over. A writer checks this before it changes the metadata record, because the
+//! newer writer may already have changed the same entry.
 
 use crate::base::lsn::{SLOTS, Slot};
 use crate::config::placement::AzPaths;
@@ -11,8 +11,8 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 use uuid::Uuid;
 
-/// A writer's fence check for one AZ, made before it changes a side file there. It asks no other AZ, so a disk that
-/// hangs holds up only its own copy of the file.
+/// A writer's fence check for one AZ, made before it changes the record there. It asks no other AZ, so a disk that
+/// hangs holds up only its own copies.
 #[derive(Debug)]
 pub(crate) struct SuccessorCheck {
     volume: Uuid,

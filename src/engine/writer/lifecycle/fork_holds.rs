@@ -7,7 +7,7 @@ use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::fork_list_files;
+use crate::engine::slot::side::stored_forks;
 use crate::engine::snapshots::find::FoundState;
 use crate::engine::writer::checkpoint::Checkpointer;
 use crate::engine::writer::checkpoint::steps::Checkpoint;
@@ -168,8 +168,7 @@ impl OpenVolume {
         released
     }
 
-    /// Updates the side file that lists the named forks. Checks of the volume use this file when they have no
-    /// encryption key.
+    /// Updates the list of named forks in the metadata. Checks of the volume use it when they have no encryption key.
     pub fn copy_fork_list(&self) {
         let writer = &*self.writer;
         let Some(azs) = self.azs() else { return };
@@ -180,7 +179,7 @@ impl OpenVolume {
         let forks = writer.timeline.retention().named_forks().collect();
         // Ignore an error: the write fails only if two disks fail, which other conditions report. The next open or
         // scrub tries again.
-        drop(fork_list_files::write(azs, forks));
+        drop(stored_forks::write(azs, forks));
     }
 
     /// Calls `copy_fork_list`, unless the volume has neither a key nor named forks.

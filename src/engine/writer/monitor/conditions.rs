@@ -5,7 +5,7 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, Slot};
 use crate::engine::disk::limits::ProcessLimits;
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::condition_files;
+use crate::engine::slot::side::stored_conditions;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::members::connections::MemberServer;
 use crate::engine::writer::monitor::backup_watch::BackupWatch;
@@ -180,7 +180,7 @@ impl ConditionWatch {
         if may_write {
             files.write(azs, live, &damage);
         }
-        for kind in condition_files::OF_DAMAGE {
+        for kind in stored_conditions::OF_DAMAGE {
             self.set(kind, files.condition(kind, &damage));
         }
     }
@@ -202,13 +202,16 @@ impl ConditionWatch {
                 }
             };
             let of_backup = match self.backup.note() {
-                Some(note) if note.is_fenced => condition_files::read_when_fenced(&azs.only(live)),
-                Some(_) => condition_files::read(&azs.only(live)),
+                Some(note) if note.is_fenced => stored_conditions::read_when_fenced(&azs.only(live)),
+                Some(_) => stored_conditions::read(&azs.only(live)),
                 None => Vec::new(),
             };
-            take(&condition_files::KEPT, of_backup);
+            take(&stored_conditions::KEPT, of_backup);
             if !self.knows_findings.swap(true, Ordering::SeqCst) {
-                take(&condition_files::FINDINGS, condition_files::read_of(&azs.only(live), condition_files::FINDINGS));
+                take(
+                    &stored_conditions::FINDINGS,
+                    stored_conditions::read_of(&azs.only(live), stored_conditions::FINDINGS),
+                );
             }
             self.report(
                 ConditionKind::CopiesIncomplete,

@@ -1,17 +1,17 @@
-//! Records the damage that repair has found in condition files on disk, so that it is still reported after the writer
+//! Records the damage that repair has found in the metadata, so that it is still reported after the writer
 //! ends.
 
 use crate::base::lsn::SlotSet;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::repair::damage::KnownDamage;
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::condition_files;
-use crate::engine::slot::side::condition_files::OF_DAMAGE;
+use crate::engine::slot::side::stored_conditions;
+use crate::engine::slot::side::stored_conditions::OF_DAMAGE;
 use crate::health::condition::{Condition, ConditionKind};
 
 #[derive(Default)]
 pub(super) struct DamageFiles {
-    /// The conditions that earlier writers have left. None until the files are read.
+    /// The conditions that earlier writers have left. None until they are read.
     earlier: Option<Vec<Condition>>,
     /// For each kind of damage: whether this writer last recorded it on disk (true) or cleared the record (false), and
     /// the slots that were live then.
@@ -19,13 +19,12 @@ pub(super) struct DamageFiles {
 }
 
 impl DamageFiles {
-    /// Reads the files in which earlier writers have recorded damage. Once is enough, because only the writer changes
-    /// them.
+    /// Reads the damage that earlier writers have recorded. Once is enough, because only the writer changes it.
     pub fn read(&mut self, azs: &Azs, live: SlotSet) {
-        self.earlier.get_or_insert_with(|| condition_files::read_of(&azs.only(live), OF_DAMAGE));
+        self.earlier.get_or_insert_with(|| stored_conditions::read_of(&azs.only(live), OF_DAMAGE));
     }
 
-    /// Updates the files that record damage on disk. It touches no disk unless the damage has changed.
+    /// Updates the recorded damage. It touches no disk unless the damage has changed.
     pub fn write(&mut self, azs: &Azs, live: SlotSet, damage: &KnownDamage) {
         for (i, kind) in OF_DAMAGE.into_iter().enumerate() {
             let cause = cause(kind, damage);
@@ -35,10 +34,10 @@ impl DamageFiles {
             let is_own = self.written[i].is_some() && self.left_by_earlier(kind).is_none();
             let is_known = cause.is_some() || damage.is_complete || is_own;
             let state = Some((cause.is_some(), live));
-            // If the damage file cannot be written, the next call tries again.
+            // If it cannot be recorded, the next call tries again.
             if is_known
                 && state != self.written[i]
-                && with_short_timeout(|| condition_files::set(&azs.only(live), kind, cause.map(Into::into))).is_ok()
+                && with_short_timeout(|| stored_conditions::set(&azs.only(live), kind, cause.map(Into::into))).is_ok()
             {
                 self.written[i] = state;
             }

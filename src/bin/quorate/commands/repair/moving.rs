@@ -9,7 +9,7 @@
 //! The layouts with two and three AZs differ only in slots 4 and 5. Between them, the old name keeps a link for each.
 
 use crate::cli_error::{CliError, SecondTry, at_path};
-use crate::commands::{family, repair, settings};
+use crate::commands::{family, repair};
 use crate::context::AnyWriter;
 use crate::context::{Context, warn};
 use crate::help::examples;
@@ -18,7 +18,7 @@ use crate::input::misnamed::quoted;
 use crate::input::volume_path::{VolumePath, real_path};
 use crate::output::progress::wait_until_repaired;
 use crate::output::render;
-use quorate::side_files::{self, MOVE_UNFINISHED, PASSWORD, TLS_KEYS, TOKEN_KEY, is_system_entry};
+use quorate::side_files::{self, MOVE_UNFINISHED, PASSWORD, TLS_KEYS, TOKEN_KEY, is_beside_slots, is_system_entry};
 use quorate::{Placement, Slot, Volume};
 use serde_json::json;
 use std::fs;
@@ -122,16 +122,8 @@ fn check(old: &[PathBuf], directory: &Path, is_kept: bool) -> Result<PathBuf, Cl
     }
     for entry in fs::read_dir(&real).map_err(at_path(&real))? {
         let name = entry.map_err(at_path(&real))?.file_name();
-        let is_of_volume = name.to_str().is_some_and(|name| {
-            ["slot-", "lock-", "condition-", "break-", "has-fork-", "left-out-"]
-                .iter()
-                .any(|start| name.starts_with(start))
-                || [PASSWORD, TOKEN_KEY, TLS_KEYS].contains(&name.trim_end_matches(".new"))
-        });
-        if !["backup", "fenced", "forks", MOVE_UNFINISHED].iter().any(|known| name == *known)
-            && !is_of_volume
-            && !is_system_entry(&name)
-        {
+        let is_of_volume = |name: &str| name.starts_with("slot-") || name == "forks" || is_beside_slots(name);
+        if !name.to_str().is_some_and(is_of_volume) && !is_system_entry(&name) {
             return Err(CliError::new(format!("{} is not empty; specify an empty directory", directory.display())));
         }
     }
@@ -259,9 +251,11 @@ fn move_slot(
     if is_same(&path.slots()[usize::from(slot.0)], &place) {
         return Ok(());
     }
-    // A slot is given up only while the others have the settings.
-    settings::change(ctx, path, |_| Ok(()))?;
-    ctx.open_reader(path)?.replace(slot, &place)?;
+    // A slot is given up only while the others have the metadata.
+    let reader = ctx.open_reader(path)?;
+    side_files::fill(&reader)?;
+    reader.replace(slot, &place)?;
+    drop(reader);
     wait_until_whole(ctx, path, writer)?;
     ctx.print(
         json!({ "slot": slot.0, "directory": place.display().to_string() }),

@@ -43,15 +43,10 @@ pub(super) fn open_with_key(ctx: &Context, path: &VolumePath) -> Result<Reader, 
 
 /// The settings as they are stored, which takes no key.
 pub fn read_stored(ctx: &Context, path: &VolumePath) -> Result<Settings, CliError> {
-    let copies = SettingsCopies::read(path.slots());
-    if let Some(agreed) = copies.agreed() {
-        return Ok(Settings(agreed));
-    }
-    // A volume with diverged histories cannot be opened, and has settings all the same.
-    let health = health(ctx, path);
-    match (copies.newest(health.as_ref().ok().map(|health| health.volume)), health) {
-        (Err(SettingsError::Away), Err(unopened)) => Err(unopened),
-        (newest, _) => newest.map(Settings).map_err(|e| failure(path, e)),
+    match SettingsCopies::read(path.slots()).newest() {
+        // The open knows better why slots are missing.
+        Err(SettingsError::Away) => open(ctx, path).and(Err(failure(path, SettingsError::Away))),
+        newest => newest.map(Settings).map_err(|e| failure(path, e)),
     }
 }
 
@@ -94,7 +89,7 @@ pub fn renew(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     if sealed == stored { Ok(()) } else { change(ctx, path, |_| Ok(())).map(drop) }
 }
 
-/// Whether a slot in reach has a file of settings, good or not.
+/// Whether a slot in reach has settings, or a damaged file that may hold some.
 pub fn may_exist(path: &VolumePath) -> bool {
     SettingsCopies::read(path.slots()).may_exist()
 }

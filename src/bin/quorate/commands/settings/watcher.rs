@@ -7,7 +7,7 @@ use crate::context::{Context, warn};
 use crate::input::volume_path::VolumePath;
 use quorate::ask_disk;
 use quorate::backoff::Backoff;
-use quorate::side_files::{READ_MIN, SETTINGS};
+use quorate::side_files::{METADATA, READ_MIN};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use std::io::{PipeReader, PipeWriter};
@@ -80,7 +80,9 @@ pub fn watch(
 
 /// Watches the slots and the AZs as they are now. Returns whether each change touches a slot with a watch.
 fn add_watches(events: &Arc<OwnedFd>, path: &VolumePath) -> bool {
-    let flags = WatchFlags::CREATE | WatchFlags::MOVED_TO | WatchFlags::DELETE | WatchFlags::MOVE_SELF;
+    // A change of the settings touches the slots' directories.
+    let flags =
+        WatchFlags::CREATE | WatchFlags::MOVED_TO | WatchFlags::DELETE | WatchFlags::MOVE_SELF | WatchFlags::ATTRIB;
     let add = |slot: &&std::path::PathBuf| {
         let events = events.clone();
         let is_added = ask_disk(slot, move |slot| {
@@ -119,7 +121,8 @@ fn has_news(events: &OwnedFd) -> bool {
     let mut has_news = false;
     while let Ok(event) = reader.next() {
         let name = event.file_name().map(|name| name.to_string_lossy());
-        has_news |= name.is_none_or(|name| name == SETTINGS || name.starts_with("epoch-") || name.starts_with("slot-"));
+        has_news |=
+            name.is_none_or(|name| name == METADATA[0] || name.starts_with("epoch-") || name.starts_with("slot-"));
     }
     has_news
 }

@@ -111,13 +111,14 @@ impl Observer {
         observation
     }
 
-    /// A new writer, a replaced side file and a lost disk all change these times. The kernel answers from its cache.
+    /// A new writer, changed metadata and a lost disk all change these times. The kernel answers from its cache.
     fn directory_times(&self) -> Vec<Option<SystemTime>> {
         let slots = self.path.slots();
-        let directories = slots.iter().flat_map(|slot| slot.ancestors().take(2));
-        directories
-            .map(|directory| quorate::ask_disk(directory, std::path::Path::metadata)?.ok()?.modified().ok())
-            .collect()
+        let time = |directory, name: &'static str| {
+            quorate::ask_disk(directory, move |directory| directory.join(name).metadata())?.ok()?.modified().ok()
+        };
+        let directories = slots.iter().flat_map(|slot| slot.ancestors().take(2)).map(|directory| time(directory, ""));
+        directories.chain(slots.iter().map(|slot| time(slot, quorate::side_files::METADATA[0]))).collect()
     }
 }
 
