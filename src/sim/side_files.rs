@@ -108,8 +108,17 @@ impl SideDir for SimulatedDir {
         Ok(bytes.map(|bytes| SideContents { bytes: Ok(bytes), modified: UNIX_EPOCH, locker: None }))
     }
 
-    fn lock_file(&self, name: &str, _: u32) -> io::Result<Option<Box<dyn LockedFile + '_>>> {
-        let is_free = self.with_files(|files| files.entry(name.into()).or_default().late.is_none())?;
+    fn create_file(&self, name: &str, bytes: &[u8], _: u32) -> io::Result<()> {
+        self.step()?;
+        if self.machine.lock().full[disk_of(self.number)] {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        let file = SimulatedSideFile { cached: bytes.into(), durable: bytes.into(), late: None };
+        self.with_files(|files| _ = files.entry(name.into()).or_insert(file))
+    }
+
+    fn lock_file(&self, name: &str) -> io::Result<Option<Box<dyn LockedFile + '_>>> {
+        let is_free = self.with_files(|files| files[name].late.is_none())?;
         Ok(is_free.then(|| Box::new(SimulatedLock(self.clone(), name.into())) as _))
     }
 

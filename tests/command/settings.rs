@@ -202,8 +202,11 @@ fn damaged_settings_are_mended_or_reported_and_never_taken_for_none() {
     files[..3].iter().for_each(|file| fs::write(file, "x").unwrap());
     ok(&["scrub", at]);
     assert_eq!(metadata::holders(at, "settings"), 6);
-    files.iter().for_each(|file| fs::write(file, "x").unwrap());
-    fails(&["drop", at, "t"], 1, &["settings cannot be read", "delete the damaged files"]);
+    for damage in [&b""[..], &[0; 20 << 10], b"x"] {
+        files.iter().for_each(|file| fs::write(file, damage).unwrap());
+        fails(&["drop", at, "t"], 1, &["settings cannot be read", "delete the damaged files", "any fence"]);
+        assert_eq!(run(&["verify", at]).code, 1);
+    }
     let check = run(&["info", at, "--check"]);
     assert!(check.code == 1 && check.out.contains("settings cannot be read"), "{}", check.out);
     // Nobody can tell whether the volume has a backup.

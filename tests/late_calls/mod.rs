@@ -20,8 +20,8 @@ const LISTED: [(&str, &[&str]); 8] = [
     ("allocate", &["segment", "superblock", "tail", "fragments", "reserve", "fork"]),
     ("punch", &["segment", "fragments", "reserve", "fork"]),
     ("truncate", &["reserve", "lock", "fork"]),
-    ("rename", &["slot", "fork"]),
-    ("unlink", &["segment", "superblock", "claim", "tail", "fragments", "lock", "fork"]),
+    ("rename", &["slot", "metadata", "fork"]),
+    ("unlink", &["segment", "superblock", "claim", "tail", "fragments", "lock", "metadata", "fork"]),
     ("create", &["segment", "superblock", "claim", "tail", "fragments", "reserve", "lock", "metadata", "slot", "fork"]),
 ];
 

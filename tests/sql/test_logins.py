@@ -354,6 +354,9 @@ class Logins(ClusterCase):
                 rules.write_text(rejecting)
                 reload_rules(connection, wait=0)
                 self.assertRaisesRegex(psycopg2.OperationalError, "rejects", psycopg2.connect, host=REMOTE, **login)
+            rules.write_text("# An editor has only begun to save the file.\n")
+            reload_rules(connection, wait=0)
+            psycopg2.connect(host="127.0.0.1", **login).close()
         for host in OTHER_REMOTE, self.sockets:
             self.assertIn("no password supplied", ask("postgres", port, "", host=host))
 

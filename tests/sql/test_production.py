@@ -33,8 +33,11 @@ class Template(Case):
         for disk in disks[1:]:
             for block in ["1M", "1k"]:
                 run("dd", "if=/dev/zero", f"of={disk}/{block}", f"bs={block}", "conv=fsync", status=1)
-        self.assertIn("not changed: No space left", run(QUORATE, "settings", volume, "port=8", status=1))
-        self.assertEqual([settings(volume)[name] for name in ["port", "protection"]], ["7", "on"])
+        # Only a change that enlarges the record needs space.
+        self.assertEqual(settings(volume, "port=8")["port"], "8")
+        options = "server-options=-c cluster_name=" + "x" * 40_000
+        self.assertIn("not changed: No space left", run(QUORATE, "settings", volume, "port=9", options, status=1))
+        self.assertEqual([settings(volume)[name] for name in ["port", "protection"]], ["8", "on"])
 
 
 def get(port, path="metrics"):

@@ -25,9 +25,14 @@ pub const TLS_KEYS: &str = "tls.keys";
 /// The file in a slot in which formats 3 to 5 stored the settings.
 pub const OLD_SETTINGS: &str = "settings";
 
-/// Whether this file of a slot holds its metadata.
+/// Whether this file of a slot belongs to its metadata record. A new file has a suffix until it is complete.
+pub fn is_record_file(name: &str) -> bool {
+    name.starts_with(METADATA[0])
+}
+
+/// Whether this file of a slot holds its metadata, in any format.
 pub fn is_metadata(name: &str) -> bool {
-    METADATA.contains(&name) || name.trim_end_matches(".new") == OLD_SETTINGS
+    is_record_file(name) || name.trim_end_matches(".new") == OLD_SETTINGS
 }
 
 /// Whether this file of an AZ held metadata in formats 1 to 5.

@@ -4,7 +4,7 @@
 use crate::base::lsn::SLOTS;
 use crate::config::placement::FORKS;
 use crate::engine::disk::file::sync_dir;
-use crate::engine::format::file_name::{FileName, METADATA, is_system_entry};
+use crate::engine::format::file_name::{FileName, is_record_file, is_system_entry};
 use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::quorum::READ_QUORUM;
 use crate::error::SuperFault;
@@ -71,7 +71,7 @@ pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
 }
 
 fn is_record(entry: &fs::DirEntry) -> bool {
-    METADATA.iter().any(|name| entry.file_name() == *name)
+    entry.file_name().to_str().is_some_and(is_record_file)
 }
 
 /// Whether this is the first superblock of a new volume, which is written before there is any log.

@@ -12,7 +12,6 @@ use {
     super::record::MetadataSlots,
     super::stored_conditions::{self, name_of},
     crate::engine::disk::disk_threads::clean_up,
-    crate::engine::disk::owner::Owner,
     crate::error::OpenError,
     crate::health::condition::ConditionKind::BackupStopped,
     crate::os,
@@ -62,7 +61,7 @@ struct BackupLock {
 #[cfg(feature = "backup")]
 impl BackupLock {
     fn take(az: &dyn SideDir, mode: u32) -> io::Result<BackupLock> {
-        let file = DiskDir::open(az.path())?.open_or_create(BACKUP_LOCK, mode, || Owner::at(az.path()))?;
+        let file = DiskDir::open(az.path())?.open_or_create(BACKUP_LOCK, mode)?;
         os::lock::share(&file)?;
         Ok(BackupLock { az: az.path().into(), id: id_of(file.metadata()?), file })
     }

@@ -3,6 +3,7 @@
 use super::successor::SuccessorCheck;
 use crate::engine::disk::owner::Owner;
 use crate::engine::slot::replace::volume_in;
+use crate::engine::slot::set_aside::move_to;
 use crate::os;
 use rustix::fs::{AtFlags, Mode, OFlags, Timespec, Timestamps, UTIME_NOW};
 use rustix::io::Errno;
@@ -32,8 +33,11 @@ pub(crate) trait SideDir: Send + Sync {
     /// Reads at most `len_max` bytes. None if there is no such file.
     fn read(&self, name: &str, len_max: usize) -> io::Result<Option<SideContents>>;
 
-    /// Opens and locks a file of a slot, which is durably created with these permission bits if it is missing. None if it is locked.
-    fn lock_file(&self, name: &str, mode: u32) -> io::Result<Option<Box<dyn LockedFile + '_>>>;
+    /// Durably creates a file of a slot all at once, with these permission bits. An existing file stays as it is.
+    fn create_file(&self, name: &str, bytes: &[u8], mode: u32) -> io::Result<()>;
+
+    /// Opens and locks a file of a slot. None if it is locked.
+    fn lock_file(&self, name: &str) -> io::Result<Option<Box<dyn LockedFile + '_>>>;
 
     /// Durably replaces a file all at once. Only its owner has access to it.
     fn write_secret(&self, name: &str, text: &str) -> io::Result<()>;
@@ -101,15 +105,17 @@ impl DiskDir {
     }
 
     /// Opens a file for reading and writing, and creates it with these permission bits if it is missing.
-    pub fn open_or_create(&self, name: &str, mode: u32, owner: impl FnOnce() -> io::Result<Owner>) -> io::Result<File> {
-        match self.open_file(name, OFlags::RDWR) {
-            Err(Errno::NOENT) => (),
-            opened => return Ok(opened?),
-        }
-        match self.create(name, owner()?, mode) {
+    #[cfg(feature = "backup")]
+    pub fn open_or_create(&self, name: &str, mode: u32) -> io::Result<File> {
+        match self.create(name, Owner::of(&self.directory)?, mode) {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(self.open_file(name, OFlags::RDWR)?),
             created => created,
         }
+    }
+
+    /// The AZ of this slot.
+    fn az(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
     }
 
     fn create(&self, name: &str, owner: Owner, mode: u32) -> io::Result<File> {
@@ -173,19 +179,25 @@ impl SideDir for DiskDir {
         }))
     }
 
-    fn lock_file(&self, name: &str, mode: u32) -> io::Result<Option<Box<dyn LockedFile + '_>>> {
-        let az = self.path.parent().unwrap_or(&self.path);
-        self.writer.iter().try_for_each(|check| check.run(az))?;
-        let file = self.open_or_create(name, mode, || Owner::of_files_in_slots(az))?;
+    fn create_file(&self, name: &str, bytes: &[u8], mode: u32) -> io::Result<()> {
+        let random = getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?;
+        let staged = format!("{name}.{random:016x}");
+        let file = self.create(&staged, Owner::of_files_in_slots(self.az())?, mode)?;
+        let written = file.write_all_at(bytes, 0).and_then(|()| Ok(os::file::sync_all(&file)?));
+        match written.and_then(|()| move_to(&self.directory, staged.as_ref(), name.as_ref())) {
+            Ok(()) => self.flush(),
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => self.remove(&staged),
+            Err(e) => self.remove(&staged).and(Err(e)),
+        }
+    }
+
+    fn lock_file(&self, name: &str) -> io::Result<Option<Box<dyn LockedFile + '_>>> {
+        self.writer.iter().try_for_each(|check| check.run(self.az()))?;
+        let file = self.open_file(name, OFlags::RDWR)?;
         match file.try_lock() {
-            Err(TryLockError::WouldBlock) => return Ok(None),
-            locked => locked?,
+            Err(TryLockError::WouldBlock) => Ok(None),
+            locked => Ok(locked.map(|()| Some(Box::new(DiskFile(file)) as _))?),
         }
-        let file = DiskFile(file);
-        if file.0.metadata()?.len() == 0 {
-            self.flush()?;
-        }
-        Ok(Some(Box::new(file)))
     }
 
     fn write_secret(&self, name: &str, text: &str) -> io::Result<()> {

@@ -202,6 +202,9 @@ impl MetadataCopies {
         };
         let own_slots = self.at.slots.only_slots(own);
         let lacking = own_slots.only(|slot| self.copies[slot].as_ref().is_some_and(|copy| !is_current(copy)));
+        // A change of the settings updates the slots that it has locked. If it hangs there, so would this process.
+        let locks = lacking.each(|dir| dir.try_lock());
+        let lacking = lacking.only(|slot| !locks[slot].as_ref().is_err_and(|e| e.kind() == io::ErrorKind::WouldBlock));
         let holders = self.count(is_current);
         let write = self.durable_write(record);
         let needed = lacking.count().min(WRITTEN_MIN);

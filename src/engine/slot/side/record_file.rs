@@ -96,10 +96,17 @@ pub(super) fn load(dir: &dyn SideDir) -> io::Result<SlotRecords> {
 fn load_file(dir: &dyn SideDir, name: &str) -> io::Result<Option<SlotRecords>> {
     let Some(file) = dir.read(name, FILE_BYTES_MAX)? else { return Ok(None) };
     let Ok(bytes) = file.bytes else { return Ok(Some(SlotRecords(vec![None]))) };
-    let found = SlotRecords(places(dir, &bytes)?.map(|placed| Some(placed?.record)).into());
-    // The first write fills the working place last.
-    let is_unwritten = found.is_damaged() && bytes.iter().take(STRIPE).all(|byte| *byte == 0);
-    Ok(Some(if is_unwritten { SlotRecords::default() } else { found }))
+    Ok(Some(SlotRecords(places(dir, &bytes)?.map(|placed| Some(placed?.record)).into())))
+}
+
+/// A file begins with a record in both places, so a file without one is damaged, even if it is empty.
+fn empty_file(volume: Uuid) -> Vec<u8> {
+    let record = Metadata::new(volume).encode(0);
+    let mut file = vec![0; STRIPE + BLOCK];
+    for place in [WORKING, FLUSHED] {
+        file[place * STRIPE..][..record.len()].copy_from_slice(&record);
+    }
+    file
 }
 
 /// One write of a record to the slots.
@@ -121,10 +128,14 @@ impl RecordWrite {
         }
         let mut is_written = false;
         for name in METADATA {
-            if is_written && (!self.is_durable || dir.read(name, 0)?.is_none()) {
+            let is_missing = dir.read(name, 0)?.is_none();
+            if is_written && (!self.is_durable || is_missing) {
                 break;
             }
-            if let Some(file) = dir.lock_file(name, self.mode)? {
+            if is_missing {
+                dir.create_file(name, &empty_file(volume), self.mode)?;
+            }
+            if let Some(file) = dir.lock_file(name)? {
                 self.run_in(dir, &*file)?;
                 is_written = true;
             }
@@ -160,9 +171,7 @@ impl RecordWrite {
         }
         let grows = old[FLUSHED].as_ref().is_none_or(|old| len > old.len.next_multiple_of(BLOCK));
         if self.is_durable || grows {
-            if working.is_some() || flushed.is_some() {
-                file.flush()?;
-            }
+            file.flush()?;
             write(FLUSHED, count.saturating_add(1))?;
             file.flush()?;
         }

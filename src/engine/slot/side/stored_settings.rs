@@ -24,10 +24,14 @@ impl MetadataCopies {
         settings::decode(self.current.text(SETTINGS).unwrap_or_default()).ok_or(SettingsError::Damaged)
     }
 
-    /// The number of slots in reach that have no settings, although others do.
+    /// The number of slots in reach whose record is damaged, or lacks the settings that others have.
     pub fn lacking_settings(&self) -> usize {
         let has = |copy: &SlotRecords| copy.of(self.current.volume).any(|own| own.version(SETTINGS) > 0);
-        if self.current.version(SETTINGS) > 0 { self.count(|copy| !has(copy)) } else { 0 }
+        if self.current.version(SETTINGS) > 0 {
+            self.count(|copy| !has(copy))
+        } else {
+            self.count(SlotRecords::is_damaged)
+        }
     }
 
     /// Whether there are settings, or damaged files that may hold some.

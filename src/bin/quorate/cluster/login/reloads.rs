@@ -55,6 +55,7 @@ pub fn watch(
             }
             // A replica's start and the view `pg_hba_file_rules` read the rules, too. A server that cannot be asked may have reloaded.
             let has_reloaded = has_read
+                && !logins.has_gate()
                 && logins
                     .sql(&launch, &data, LAST_RELOAD)
                     .map_or(true, |time| std::mem::replace(&mut last_reload, time) != last_reload);

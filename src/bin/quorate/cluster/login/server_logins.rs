@@ -191,7 +191,7 @@ impl Logins {
 
     /// Reads the user's rules again. The servers take them at their next reload or start. After an error the old ones stay.
     pub fn reload(&self, launch: &Launch) -> Result<(), ClusterError> {
-        if self.0.engine != Engine::Postgres {
+        if self.0.engine != Engine::Postgres || self.has_gate() {
             return Ok(());
         }
         let file = self.private()?.join("pg_hba.conf");
@@ -218,6 +218,11 @@ impl Logins {
     /// Leaves the translated `pg_hba.conf` to a gate, until that is closed.
     pub fn leave_rules_to(&self, gate: Handle) {
         *self.0.gate.lock() = Some(gate);
+    }
+
+    /// Whether a gate translates the rules whenever the server reads them.
+    pub fn has_gate(&self) -> bool {
+        self.0.gate.lock().as_ref().is_some_and(|gate| !gate.is_closed())
     }
 
     /// Whether the user's files of rules have changed since they were last read.
@@ -410,6 +415,12 @@ impl Logins {
         let bytes = read_as(account, &file)?;
         let text = hba::from_bytes(&bytes);
         self.0.user_files.lock()[0].1 = bytes;
+        // The server refuses such a file too, but the translation always has the rules for this process.
+        if hba::lines(&text).iter().all(|line| line.fields().is_empty()) {
+            return Err(ClusterError::new(format!(
+                "{shown} has no rules, so it would reject every client: add a rule"
+            )));
+        }
         let mut sources = self.0.sources.lock().clone();
         let rules = sources.translate(&text, self.0.token_port.get().copied());
         let rules = rules.map_err(|why| ClusterError::new(format!("{shown}, {why}")))?;
@@ -422,7 +433,7 @@ impl Logins {
         write_as(account, &private.join("pg_ident.conf"), "277", &maps)?;
         let head = format!("# quorate writes this file from {file:?}. Edit that one, and reload the server.\n");
         let bytes = [head.into_bytes(), hba::to_bytes(&rules.text)].concat();
-        if self.0.gate.lock().as_ref().is_none_or(Handle::is_closed) {
+        if !self.has_gate() {
             write_as(account, &private.join("pg_hba.conf"), "277", &bytes)?;
         }
         *self.0.rules.lock() = bytes;

@@ -9,6 +9,7 @@ use crate::help::examples;
 use crate::input::common_flags::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
+use quorate::side_files::{SettingsCopies, SettingsError};
 use quorate::{ConditionKind, Difference, DifferenceKind, Gap, Health, Limit, ReadError, ReadTxn, Reader};
 use quorate::{Relation, StoreError, Verification};
 use rustix::io::Errno;
@@ -68,6 +69,8 @@ fn verify(ctx: &Context, path: &VolumePath, relation: &Relation) -> Result<(), C
         .then(|| unfetched(&verification, &health).unwrap_or_else(|| error(&verification, &health)));
     let error = error.map(|e| with_lost_journal(e, &verification, &reader));
     let error = error.or_else(|| damage.as_ref().map(CliError::new));
+    let metadata = SettingsCopies::read(path.slots()).newest().err().filter(|e| matches!(e, SettingsError::Damaged));
+    let error = error.or_else(|| metadata.map(CliError::new));
     let error = family::both(error.map_or(Ok(()), Err), of_forks).err();
     if ctx.json {
         let mut facts = facts(&verification);
