@@ -7,7 +7,7 @@ use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::format::file_name::METADATA;
 use crate::engine::format::metadata::{BACKUP, BREAKS, FORKS};
 use crate::engine::format::settings::SettingValues;
-use crate::engine::slot::side::dir::{LockedFile, SideContents, SideDir};
+use crate::engine::slot::side::dir::{RecordFile, SideContents, SideDir};
 use crate::engine::slot::side::dirs::SideDirs;
 use crate::engine::slot::side::record::{Assurance, MetadataSlots};
 use crate::engine::slot::side::stored_settings;
@@ -108,18 +108,25 @@ impl SideDir for SimulatedDir {
         Ok(bytes.map(|bytes| SideContents { bytes: Ok(bytes), modified: UNIX_EPOCH, locker: None }))
     }
 
-    fn create_file(&self, name: &str, bytes: &[u8], _: u32) -> io::Result<()> {
+    fn create_file(&self, name: &str, bytes: &[u8], offsets: [usize; 2], _: u32) -> io::Result<()> {
         self.step()?;
         if self.machine.lock().full[disk_of(self.number)] {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let file = SimulatedSideFile { cached: bytes.into(), durable: bytes.into(), late: None };
+        let mut file = SimulatedSideFile::default();
+        offsets.into_iter().for_each(|offset| file.write(offset, bytes));
+        file.durable.clone_from(&file.cached);
         self.with_files(|files| _ = files.entry(name.into()).or_insert(file))
     }
 
-    fn lock_file(&self, name: &str) -> io::Result<Option<Box<dyn LockedFile + '_>>> {
+    fn open_file(&self, name: &str) -> io::Result<Option<Box<dyn RecordFile + '_>>> {
+        let exists = self.with_files(|files| files.contains_key(name))?;
+        Ok(exists.then(|| Box::new(OpenSideFile(self.clone(), name.into())) as _))
+    }
+
+    fn lock_file(&self, name: &str) -> io::Result<Option<Box<dyn RecordFile + '_>>> {
         let is_free = self.with_files(|files| files[name].late.is_none())?;
-        Ok(is_free.then(|| Box::new(SimulatedLock(self.clone(), name.into())) as _))
+        Ok(is_free.then(|| Box::new(OpenSideFile(self.clone(), name.into())) as _))
     }
 
     fn write_secret(&self, _: &str, _: &str) -> io::Result<()> {
@@ -150,17 +157,17 @@ impl SideDir for SimulatedDir {
     }
 }
 
-struct SimulatedLock(SimulatedDir, String);
+struct OpenSideFile(SimulatedDir, String);
 
-impl SimulatedLock {
+impl OpenSideFile {
     fn with_file<T>(&self, work: impl FnOnce(&mut SimulatedSideFile) -> T) -> io::Result<T> {
         self.0.with_files(|files| work(files.get_mut(&self.1).unwrap()))
     }
 }
 
-impl LockedFile for SimulatedLock {
-    fn read(&self, _: usize) -> io::Result<Vec<u8>> {
-        self.with_file(|file| file.cached.clone())
+impl RecordFile for OpenSideFile {
+    fn read_at(&self, offset: usize, len: usize) -> io::Result<Vec<u8>> {
+        self.with_file(|file| file.cached[offset.min(file.cached.len())..(offset + len).min(file.cached.len())].into())
     }
 
     fn write_at(&self, offset: usize, bytes: &[u8]) -> io::Result<()> {

@@ -35,7 +35,7 @@ class Template(Case):
                 run("dd", "if=/dev/zero", f"of={disk}/{block}", f"bs={block}", "conv=fsync", status=1)
         # Only a change that enlarges the record needs space.
         self.assertEqual(settings(volume, "port=8")["port"], "8")
-        options = "server-options=-c cluster_name=" + "x" * 40_000
+        options = "server-options=-c cluster_name=" + "x" * 16_000
         self.assertIn("not changed: No space left", run(QUORATE, "settings", volume, "port=9", options, status=1))
         self.assertEqual([settings(volume)[name] for name in ["port", "protection"]], ["8", "on"])
 

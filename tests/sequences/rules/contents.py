@@ -140,6 +140,8 @@ def sqlite(call, value):
 def bench(call):
     call.flags = {"--seconds": "1", "--only": "commit_1"} | call.flags
     call.must_fail_if("--small-blocks" in call.flags, "an existing volume keeps its blocks")
+    # It creates a volume of its own on the same disks.
+    call.may_fail_if(call.family.is_disk_away)
     call.needs_key()
     call.needs_writer()
     call.run(call.path)

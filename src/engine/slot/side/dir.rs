@@ -8,7 +8,7 @@ use crate::os;
 use rustix::fs::{AtFlags, Mode, OFlags, Timespec, Timestamps, UTIME_NOW};
 use rustix::io::Errno;
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Read};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,11 +33,14 @@ pub(crate) trait SideDir: Send + Sync {
     /// Reads at most `len_max` bytes. None if there is no such file.
     fn read(&self, name: &str, len_max: usize) -> io::Result<Option<SideContents>>;
 
-    /// Durably creates a file of a slot all at once, with these permission bits. An existing file stays as it is.
-    fn create_file(&self, name: &str, bytes: &[u8], mode: u32) -> io::Result<()>;
+    /// Durably creates a file of a slot all at once, with `bytes` at each offset. An existing file stays as it is.
+    fn create_file(&self, name: &str, bytes: &[u8], offsets: [usize; 2], mode: u32) -> io::Result<()>;
 
-    /// Opens and locks a file of a slot. None if it is locked.
-    fn lock_file(&self, name: &str) -> io::Result<Option<Box<dyn LockedFile + '_>>>;
+    /// Opens a file of a slot for reading. None if there is no such file.
+    fn open_file(&self, name: &str) -> io::Result<Option<Box<dyn RecordFile + '_>>>;
+
+    /// Opens a file of a slot for writing, and locks it until the result is dropped. None if it is locked.
+    fn lock_file(&self, name: &str) -> io::Result<Option<Box<dyn RecordFile + '_>>>;
 
     /// Durably replaces a file all at once. Only its owner has access to it.
     fn write_secret(&self, name: &str, text: &str) -> io::Result<()>;
@@ -61,9 +64,10 @@ pub(crate) trait SideDir: Send + Sync {
     fn has_slots(&self) -> bool;
 }
 
-/// A file that no other writer changes until this value is dropped.
-pub(crate) trait LockedFile {
-    fn read(&self, len_max: usize) -> io::Result<Vec<u8>>;
+/// An open file of the metadata record.
+pub(crate) trait RecordFile {
+    /// Returns fewer bytes at the end of the file.
+    fn read_at(&self, offset: usize, len: usize) -> io::Result<Vec<u8>>;
 
     fn write_at(&self, offset: usize, bytes: &[u8]) -> io::Result<()>;
 
@@ -99,7 +103,7 @@ impl DiskDir {
         DiskDir { writer, ..self }
     }
 
-    fn open_file(&self, name: &str, flags: OFlags) -> Result<File, Errno> {
+    fn open_at(&self, name: &str, flags: OFlags) -> Result<File, Errno> {
         let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         rustix::fs::openat(&self.directory, name, flags, Mode::empty()).map(File::from)
     }
@@ -108,7 +112,7 @@ impl DiskDir {
     #[cfg(feature = "backup")]
     pub fn open_or_create(&self, name: &str, mode: u32) -> io::Result<File> {
         match self.create(name, Owner::of(&self.directory)?, mode) {
-            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(self.open_file(name, OFlags::RDWR)?),
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(self.open_at(name, OFlags::RDWR)?),
             created => created,
         }
     }
@@ -163,7 +167,7 @@ impl SideDir for DiskDir {
     }
 
     fn read(&self, name: &str, len_max: usize) -> io::Result<Option<SideContents>> {
-        let file = match self.open_file(name, OFlags::RDONLY) {
+        let file = match self.open_at(name, OFlags::RDONLY) {
             Err(Errno::NOENT) => return Ok(None),
             Err(e @ (Errno::ACCESS | Errno::LOOP)) => {
                 return Ok(Some(SideContents { bytes: Err(e.into()), modified: UNIX_EPOCH, locker: None }));
@@ -179,11 +183,19 @@ impl SideDir for DiskDir {
         }))
     }
 
-    fn create_file(&self, name: &str, bytes: &[u8], mode: u32) -> io::Result<()> {
+    fn open_file(&self, name: &str) -> io::Result<Option<Box<dyn RecordFile + '_>>> {
+        match self.open_at(name, OFlags::RDONLY) {
+            Err(Errno::NOENT) => Ok(None),
+            opened => Ok(Some(Box::new(DiskFile(opened?)))),
+        }
+    }
+
+    fn create_file(&self, name: &str, bytes: &[u8], offsets: [usize; 2], mode: u32) -> io::Result<()> {
         let random = getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?;
         let staged = format!("{name}.{random:016x}");
         let file = self.create(&staged, Owner::of_files_in_slots(self.az())?, mode)?;
-        let written = file.write_all_at(bytes, 0).and_then(|()| Ok(os::file::sync_all(&file)?));
+        let written = offsets.iter().try_for_each(|at| file.write_all_at(bytes, *at as u64));
+        let written = written.and_then(|()| Ok(os::file::sync_all(&file)?));
         match written.and_then(|()| move_to(&self.directory, staged.as_ref(), name.as_ref())) {
             Ok(()) => self.flush(),
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => self.remove(&staged),
@@ -191,9 +203,9 @@ impl SideDir for DiskDir {
         }
     }
 
-    fn lock_file(&self, name: &str) -> io::Result<Option<Box<dyn LockedFile + '_>>> {
+    fn lock_file(&self, name: &str) -> io::Result<Option<Box<dyn RecordFile + '_>>> {
         self.writer.iter().try_for_each(|check| check.run(self.az()))?;
-        let file = self.open_file(name, OFlags::RDWR)?;
+        let file = self.open_at(name, OFlags::RDWR)?;
         match file.try_lock() {
             Err(TryLockError::WouldBlock) => Ok(None),
             locked => Ok(locked.map(|()| Some(Box::new(DiskFile(file)) as _))?),
@@ -238,16 +250,18 @@ impl SideDir for DiskDir {
 }
 
 fn read_all(file: &File, len_max: usize) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(len_max.min(file.metadata()?.len() as usize));
+    let mut bytes = Vec::with_capacity(len_max.min(4096));
     file.take(len_max as u64).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
 struct DiskFile(File);
 
-impl LockedFile for DiskFile {
-    fn read(&self, len_max: usize) -> io::Result<Vec<u8>> {
-        read_all(&self.0, len_max)
+impl RecordFile for DiskFile {
+    fn read_at(&self, offset: usize, len: usize) -> io::Result<Vec<u8>> {
+        let mut file = &self.0;
+        file.seek(SeekFrom::Start(offset as u64))?;
+        read_all(file, len)
     }
 
     fn write_at(&self, offset: usize, bytes: &[u8]) -> io::Result<()> {

@@ -181,7 +181,13 @@ impl MetadataCopies {
 
     pub(super) fn durable_write(&self, record: Metadata) -> RecordWrite {
         let volume = self.at.volume.or_else(|| self.at.volume_of_superblocks()).unwrap_or_default();
-        RecordWrite { record: Metadata { volume, ..record }, is_durable: true, room: 0, mode: self.at.mode }
+        RecordWrite {
+            record: Metadata { volume, ..record },
+            is_durable: true,
+            are_slots_own: false,
+            room: 0,
+            mode: self.at.mode,
+        }
     }
 
     /// Gives the record to those of the slots `own` that lack it, because their disks are new or were away. Imports the old
@@ -206,7 +212,7 @@ impl MetadataCopies {
         let locks = lacking.each(|dir| dir.try_lock());
         let lacking = lacking.only(|slot| !locks[slot].as_ref().is_err_and(|e| e.kind() == io::ErrorKind::WouldBlock));
         let holders = self.count(is_current);
-        let write = self.durable_write(record);
+        let write = RecordWrite { are_slots_own: true, ..self.durable_write(record) };
         let needed = lacking.count().min(WRITTEN_MIN);
         let written = lacking.needing(needed).change(move |dir| write.run(&**dir))?;
         if self.is_whole && holders + written.iter().flatten().count() >= WRITTEN_MIN {

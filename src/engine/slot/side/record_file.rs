@@ -7,7 +7,7 @@
 //! A writer locks the file, and merges what it holds into the new record. So a file never loses an entry, however late a write
 //! lands. A writer that finds the file locked takes the next one, because the holder may be suspended. Readers merge all files.
 
-use super::dir::{LockedFile, SideDir};
+use super::dir::{RecordFile, SideDir};
 use super::old_files;
 use crate::engine::format::file_name::METADATA;
 use crate::engine::format::metadata::{BACKUP, IMPORTED, Metadata, PlacedMetadata, RECORD_BYTES_MAX};
@@ -17,7 +17,6 @@ use uuid::Uuid;
 /// The largest unit in which a drive writes, so that a write cannot disturb the other place.
 const STRIPE: usize = crate::engine::format::superblock::PLACE;
 const BLOCK: usize = 4096;
-const FILE_BYTES_MAX: usize = 2 * RECORD_BYTES_MAX;
 const WORKING: usize = 0;
 const FLUSHED: usize = 1;
 
@@ -46,15 +45,19 @@ impl SlotRecords {
 }
 
 /// Decodes the working and the flushed place of a file.
-fn places(dir: &dyn SideDir, file: &[u8]) -> io::Result<[Option<PlacedMetadata>; 2]> {
-    let decode = |place: usize| {
-        let stripes = file.chunks(STRIPE).skip(place).step_by(2);
-        let len = Metadata::encoded_len(stripes.clone().next()?)?.min(file.len());
-        let mut bytes = Vec::with_capacity(len);
-        stripes.for_each(|stripe| bytes.extend_from_slice(&stripe[..stripe.len().min(len - bytes.len())]));
-        Metadata::decode(bytes.into())
+fn places(dir: &dyn SideDir, file: &dyn RecordFile) -> io::Result<[Option<PlacedMetadata>; 2]> {
+    let decode = |place: usize| -> io::Result<_> {
+        let mut bytes = file.read_at(place * STRIPE, BLOCK)?;
+        let len = Metadata::encoded_len(&bytes).unwrap_or(0).min(RECORD_BYTES_MAX);
+        if len > BLOCK {
+            bytes.clear();
+            for i in 0..len.div_ceil(STRIPE) {
+                bytes.extend(file.read_at((2 * i + place) * STRIPE, STRIPE)?);
+            }
+        }
+        Ok(Metadata::decode(bytes.into()))
     };
-    let mut places = [WORKING, FLUSHED].map(decode);
+    let mut places = [decode(WORKING)?, decode(FLUSHED)?];
     for placed in places.iter_mut().flatten() {
         tie_token(dir, &mut placed.record)?;
     }
@@ -94,25 +97,21 @@ pub(super) fn load(dir: &dyn SideDir) -> io::Result<SlotRecords> {
 }
 
 fn load_file(dir: &dyn SideDir, name: &str) -> io::Result<Option<SlotRecords>> {
-    let Some(file) = dir.read(name, FILE_BYTES_MAX)? else { return Ok(None) };
-    let Ok(bytes) = file.bytes else { return Ok(Some(SlotRecords(vec![None]))) };
-    Ok(Some(SlotRecords(places(dir, &bytes)?.map(|placed| Some(placed?.record)).into())))
-}
-
-/// A file begins with a record in both places, so a file without one is damaged, even if it is empty.
-fn empty_file(volume: Uuid) -> Vec<u8> {
-    let record = Metadata::new(volume).encode(0);
-    let mut file = vec![0; STRIPE + BLOCK];
-    for place in [WORKING, FLUSHED] {
-        file[place * STRIPE..][..record.len()].copy_from_slice(&record);
-    }
-    file
+    let damaged = || SlotRecords(vec![None]);
+    let file = match dir.open_file(name) {
+        Err(e) if matches!(e.raw_os_error(), Some(libc::EACCES | libc::ELOOP)) => return Ok(Some(damaged())),
+        opened => opened?,
+    };
+    let records = |places: [Option<PlacedMetadata>; 2]| SlotRecords(places.map(|placed| Some(placed?.record)).into());
+    Ok(file.map(|file| places(dir, &*file).map_or_else(|_| damaged(), records)))
 }
 
 /// One write of a record to the slots.
 pub(super) struct RecordWrite {
     pub record: Metadata,
     pub is_durable: bool,
+    /// The slots are known to belong to the record's volume.
+    pub are_slots_own: bool,
     /// The files get room for a record of at least this length.
     pub room: usize,
     /// The permission bits of a new file.
@@ -123,17 +122,20 @@ impl RecordWrite {
     /// Merges the record into a slot's. A durable write goes to each free file, so that none keeps a replaced secret.
     pub fn run(&self, dir: &dyn SideDir) -> io::Result<()> {
         let volume = self.record.volume;
-        if load(dir)?.of(volume).next().is_none() && dir.volume() != Some(volume) {
+        if !self.are_slots_own && load(dir)?.of(volume).next().is_none() && dir.volume() != Some(volume) {
             return Err(io::Error::new(io::ErrorKind::NotFound, "the slot is blank, or belongs to another volume"));
         }
         let mut is_written = false;
         for name in METADATA {
-            let is_missing = dir.read(name, 0)?.is_none();
+            let is_missing = dir.open_file(name)?.is_none();
             if is_written && (!self.is_durable || is_missing) {
                 break;
             }
             if is_missing {
-                dir.create_file(name, &empty_file(volume), self.mode)?;
+                // A file begins with a record in both places, so one without is damaged, even if it is empty.
+                let mut empty = Metadata::new(volume).encode(0);
+                empty.resize(BLOCK, 0);
+                dir.create_file(name, &empty, [WORKING * STRIPE, FLUSHED * STRIPE], self.mode)?;
             }
             if let Some(file) = dir.lock_file(name)? {
                 self.run_in(dir, &*file)?;
@@ -143,9 +145,8 @@ impl RecordWrite {
         if is_written { Ok(()) } else { Err(io::ErrorKind::WouldBlock.into()) }
     }
 
-    fn run_in(&self, dir: &dyn SideDir, file: &dyn LockedFile) -> io::Result<()> {
-        let old_bytes = file.read(FILE_BYTES_MAX)?;
-        let old = places(dir, &old_bytes)?;
+    fn run_in(&self, dir: &dyn SideDir, file: &dyn RecordFile) -> io::Result<()> {
+        let old = places(dir, file)?;
         let mut record = self.record.clone();
         for own in old.iter().flatten().filter(|own| own.record.volume == self.record.volume) {
             record.merge(&own.record);
