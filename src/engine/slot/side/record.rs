@@ -87,7 +87,23 @@ impl MetadataSlots {
         with_short_timeout(|| self.read())
     }
 
-    pub fn read(mut self) -> MetadataCopies {
+    pub fn read(self) -> MetadataCopies {
+        let first = self.read_slots();
+        if first.is_whole {
+            return first;
+        }
+        let mut old = Metadata::new(first.stored.volume);
+        let has_all_old = old_files::add(&first.at.azs, &mut old);
+        // Another process may have imported and deleted the old files meanwhile.
+        let mut copies = first.at.read_slots();
+        if !copies.is_whole {
+            copies.current.merge(&old);
+            copies.is_whole = has_all_old;
+        }
+        copies
+    }
+
+    fn read_slots(mut self) -> MetadataCopies {
         let copies = Vec::from_iter(self.slots.each(|dir| record_file::load(&**dir)).into_iter().map(Result::ok));
         if self.volume.is_none() {
             let named = copies.iter().flatten().filter_map(|copy| Some(copy.good().next()?.volume));
@@ -98,9 +114,7 @@ impl MetadataSlots {
         let mut stored = Metadata::new(self.volume.unwrap_or_default());
         let volume = stored.volume;
         copies.iter().flatten().flat_map(|copy| copy.of(volume)).for_each(|record| stored.merge(record));
-        let mut current = stored.clone();
-        let is_whole = stored.get(IMPORTED).is_some() || old_files::add(&self.azs, &mut current);
-        MetadataCopies { at: self, copies, stored, current, is_whole }
+        MetadataCopies { at: self, copies, current: stored.clone(), is_whole: stored.get(IMPORTED).is_some(), stored }
     }
 
     fn volume_of_superblocks(&self) -> Option<Uuid> {
