@@ -240,6 +240,7 @@ impl Condition {
         Condition { cause_kind: cause.kind, ..Condition::at(kind, since, cause.text) }
     }
 
+    #[cfg(feature = "backup")]
     pub(crate) fn stored_cause(&self) -> StoredCause {
         StoredCause { kind: self.cause_kind, text: self.cause.clone() }
     }

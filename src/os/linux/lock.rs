@@ -38,6 +38,7 @@ pub fn is_free(file: &File) -> io::Result<bool> {
 }
 
 /// Takes a lock that other open files may have as well. It begins at the number of this process, and so reports it.
+#[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a backup shares a lock"))]
 pub fn share(file: &File) -> io::Result<()> {
     let locked = call(file, F_OFD_SETLK, RangeLock::Shared, std::process::id().into(), 0);
     or_else(locked.map(drop), || posix::lock::share(file))
@@ -50,6 +51,7 @@ pub fn sharer(file: &File) -> io::Result<Option<u32>> {
 }
 
 /// Whether no other open file shares the lock with this one.
+#[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a backup shares a lock"))]
 pub fn is_only_sharer(file: &File) -> io::Result<bool> {
     or_else(is_free(file), || posix::lock::is_only_sharer(file))
 }

@@ -40,6 +40,7 @@ pub fn sharer(file: &File) -> io::Result<Option<u32>> {
     if lock_alone(file)? { file.unlock().map(|()| None) } else { Ok(Some(0)) }
 }
 
+#[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a backup shares a lock"))]
 pub fn is_only_sharer(file: &File) -> io::Result<bool> {
     let is_alone = lock_alone(file)?;
     // A failed attempt may end the shared lock, too.
