@@ -1,5 +1,7 @@
 //! Reads and changes the metadata record as the page on the format describes it. Records must fit into one stripe.
 
+#![cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only tests of backups change the record"))]
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt;
