@@ -279,6 +279,20 @@ mod as_root {
 
     #[test]
     #[ignore = "needs root: mounts file systems"]
+    fn a_volume_that_ends_up_on_one_disk_is_reported() {
+        let dir = common::dir();
+        let disks = disks(dir.path());
+        let [a, b, _] = common::make_azs(&disks[0].path);
+        Volume::create([&a, &disks[1].path], &options()).unwrap().close().unwrap();
+        let volume = Volume::open([&a, &b], &options()).unwrap();
+        until(|| volume.health().whole() == 6 && volume.health().condition(ConditionKind::LayoutUnsafe).is_some());
+        volume.close().unwrap();
+        let health = Volume::open_read_only([&a, &b], &options()).unwrap().health();
+        assert!(health.condition(ConditionKind::LayoutUnsafe).is_some());
+    }
+
+    #[test]
+    #[ignore = "needs root: mounts file systems"]
     fn a_trial_with_loop_devices_on_one_drive_is_created_and_reported() {
         let dir = common::dir();
         let outer = Mount::new(dir.path(), "outer", 256);

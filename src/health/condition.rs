@@ -76,7 +76,7 @@ table! {
          `quorate replace` can move the copy elsewhere";
     DiskFailing, "disk_failing", Warning, "a disk keeps damaging its copies, or keeps failing calls",
         "replace the disk; if you have removed the cause in another way, run `quorate forget --faults`";
-    LayoutUnsafe, "layout_unsafe", Warning, "more than three copies depend on one of several disks",
+    LayoutUnsafe, "layout_unsafe", Warning, "more than three copies depend on one disk",
         "give each directory a disk of its own, or clone the volume to one directory on each disk; if a copy was moved to \
          that disk, move it away with `quorate replace`";
     DiskFull, "disk_full", Warning, "the disk that holds a copy is full",

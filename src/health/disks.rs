@@ -54,10 +54,17 @@ impl DiskLayout {
         all
     }
 
-    /// Describes a disk that has too many slots to be lost, although the volume also uses another one. A volume on a
-    /// single disk is a trial, and promises nothing.
-    pub fn weakness(&self) -> Option<String> {
-        let is_weak = |disk: &DiskHealth| SLOTS - disk.slots.len() < COPIES_NEEDED && disk.copies_elsewhere > 0;
+    /// Whether some copy is known to be independent of some disk.
+    pub fn is_spread(&self) -> bool {
+        self.disks(|_| true).iter().any(|disk| disk.copies_elsewhere > 0)
+    }
+
+    /// Describes a disk that has too many slots to be lost, although the volume also uses another one, or `was_spread`. A
+    /// volume that has always been on a single disk is a trial, and promises nothing.
+    pub fn weakness(&self, was_spread: bool) -> Option<String> {
+        let is_weak = |disk: &DiskHealth| {
+            SLOTS - disk.slots.len() < COPIES_NEEDED && disk.name.is_some() && (was_spread || disk.copies_elsewhere > 0)
+        };
         let DiskHealth { name, slots, .. } = self.disks(|_| true).into_iter().find(is_weak)?;
         let numbers = Vec::from_iter(slots.iter().map(Slot::to_string)).join(", ");
         Some(format!("slots {numbers} all depend on the disk {}, so the volume would not survive its failure", name?))
@@ -93,7 +100,16 @@ mod tests {
         ] {
             let disks = layout(words).disks(|_| true).into_iter().filter(DiskHealth::can_be_lost);
             assert_eq!(String::from_iter(disks.filter_map(|disk| disk.name)), can_be_lost, "{words}");
-            assert_eq!(layout(words).weakness().is_some(), is_weak, "{words}");
+            assert_eq!(layout(words).weakness(false).is_some(), is_weak, "{words}");
+        }
+    }
+
+    #[test]
+    fn a_volume_that_was_spread_is_no_trial() {
+        for (words, is_weak) in
+            [("a a a a a a", true), ("a a b b c c", false), ("? ? ? ? ? ?", false), ("a a - - - -", false)]
+        {
+            assert_eq!(layout(words).weakness(true).is_some(), is_weak, "{words}");
         }
     }
 

@@ -126,6 +126,7 @@ pub(super) fn fill_live_slots(volume: &OpenVolume) {
     // Ignore a failure to copy the metadata: a condition reports the missing settings, and a scrub or the next open
     // tries again.
     drop(record::fill(&azs.paths, live, live, volume.writer.geometry.volume, azs.file_mode));
+    drop(azs.only(live).record_spread());
     // A scrub or the next open tries again, and a change of the keys reports the failure.
     drop(super::secrets::renew(volume));
     volume.copy_fork_list_if_needed();

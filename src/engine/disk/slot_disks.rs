@@ -9,17 +9,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 #[derive(Debug, Default)]
 pub struct SlotDisks {
     /// The disks below each file system that was seen, by its device number.
     of_devices: Mutex<BTreeMap<u64, BTreeSet<PathBuf>>>,
     layout: Mutex<DiskLayout>,
+    was_spread: AtomicBool,
 }
 
 impl SlotDisks {
     pub fn new(of_devices: BTreeMap<u64, BTreeSet<PathBuf>>) -> SlotDisks {
-        SlotDisks { of_devices: Mutex::new(of_devices), layout: Mutex::default() }
+        SlotDisks { of_devices: Mutex::new(of_devices), ..SlotDisks::default() }
     }
 
     /// Records the disks below a slot's directory, which was opened at `path`. This blocks for as long as they do.
@@ -31,6 +33,16 @@ impl SlotDisks {
             disks = if disks.is_empty() || of_link.is_empty() { BTreeSet::new() } else { &disks | &of_link };
         }
         self.layout.lock().0[slot.index()] = Some(disks);
+        self.note_spread(self.layout().is_spread());
+    }
+
+    pub(crate) fn note_spread(&self, is_spread: bool) {
+        self.was_spread.fetch_or(is_spread, Ordering::Relaxed);
+    }
+
+    /// Whether the slots have ever been seen on several disks.
+    pub(crate) fn was_spread(&self) -> bool {
+        self.was_spread.load(Ordering::Relaxed)
     }
 
     fn below(&self, directory: &File) -> BTreeSet<PathBuf> {

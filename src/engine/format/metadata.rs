@@ -16,6 +16,8 @@ pub const INVENTORY: &str = "backup-inventory";
 pub const BREAKS: &str = "breaks";
 pub const FORKS: &str = "forks";
 pub const LEFT_OUT: &str = "left-out";
+/// The volume has been on several disks.
+pub const SPREAD: &str = "spread";
 /// This prefix is followed by a condition's name.
 pub const CONDITION: &str = "condition-";
 /// A record with this entry holds all that the side files of formats 1 to 5 held.

@@ -13,12 +13,13 @@ use crate::engine::disk::owner::{self, Owner};
 use crate::engine::disk::short_timeout::AnswerDeadline;
 use crate::engine::disk::slot_disks::SlotDisks;
 use crate::engine::format::file_name::is_system_entry;
+use crate::engine::format::metadata::SPREAD;
 use crate::engine::format::superblock;
 use crate::engine::slot::fork_places::parent_of;
 use crate::engine::slot::layout::{self, SlotNames};
 use crate::engine::slot::left_over;
 use crate::engine::slot::side::dirs::SideDirs;
-use crate::engine::slot::side::record::MetadataSlots;
+use crate::engine::slot::side::record::{Assurance, MetadataSlots};
 use crate::engine::slot::side::stored_backup::StoredBackup;
 use crate::engine::slot::side::successor::SuccessorCheck;
 use crate::error::OpenError;
@@ -227,7 +228,9 @@ impl Azs {
             backup: StoredBackup::default(),
             writer: None,
         };
-        Ok(Azs { backup: StoredBackup::of(&MetadataSlots::of(&azs).read_briefly().current), ..azs })
+        let record = MetadataSlots::of(&azs).read_briefly().current;
+        azs.disks.note_spread(record.get(SPREAD).is_some());
+        Ok(Azs { backup: StoredBackup::of(&record), ..azs })
     }
 
     /// The AZs of a temporary volume: none is present.
@@ -326,9 +329,21 @@ impl Azs {
 
     /// Describes a disk whose loss the volume would not survive, although it was given several directories.
     pub fn weakness(&self) -> Option<String> {
+        self.disks.layout().weakness(self.disks.was_spread()).filter(|_| self.was_given_as_several())
+    }
+
+    /// Records that the volume lies on several disks, if it does. It then no longer passes for a trial on a single one.
+    pub fn record_spread(&self) -> Result<(), OpenError> {
+        if self.disks.was_spread() && self.was_given_as_several() {
+            MetadataSlots::of(self).read_briefly().write([(SPREAD, "yes".into())], Assurance::Quorum)?;
+        }
+        Ok(())
+    }
+
+    fn was_given_as_several(&self) -> bool {
         // A fork is always given as several directories, so the names of its root's AZs decide.
         let mut parents = std::iter::successors(parent_of(&self.paths), parent_of);
-        self.disks.layout().weakness().filter(|_| !self.is_single && !parents.any(|paths| paths.single().is_some()))
+        !self.is_single && !parents.any(|paths| paths.single().is_some())
     }
 
     /// Pairs of AZs that have a disk in common. They fail together, so they are one failure domain. Disks that are not
@@ -355,7 +370,7 @@ pub(crate) fn check_disks(placement: &Placement, allow_volatile: bool, allow_rem
         disks.push(found.disks);
     }
     let layout = DiskLayout(Slot::ALL.map(|slot| disks.get(slot.az_among(disks.len())).cloned()));
-    let Some(weakness) = layout.weakness() else { return Ok(()) };
+    let Some(weakness) = layout.weakness(false) else { return Ok(()) };
     // A trial with loop devices lies on one drive, too.
     let mut drives = BTreeSet::new();
     for (path, disks) in placement.paths().iter().zip(disks) {
