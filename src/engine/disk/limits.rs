@@ -67,6 +67,11 @@ pub(crate) fn is_out_of_files(e: &io::Error) -> bool {
     matches!(Errno::from_io_error(e), Some(Errno::MFILE | Errno::NFILE))
 }
 
+/// Whether the error means that the disk is full, or a quota is reached.
+pub(crate) fn is_out_of_space(e: &io::Error) -> bool {
+    matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 /// The pause between two attempts to get a thread or a file descriptor.
 pub(crate) const PAUSE: Duration = Duration::from_millis(10);
 

@@ -2,6 +2,7 @@
 //! the error if too few succeeded.
 
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
+use crate::engine::disk::limits::is_out_of_space;
 use crate::engine::disk::{self, Fleet, SlotDir};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::recovery::survey::Survey;
@@ -25,7 +26,7 @@ pub fn each_with_reserve<F: Fleet>(
     call: impl Fn(Slot, &dyn SlotDir) -> io::Result<()> + Clone + Send + Sync + 'static,
 ) -> Answers<()> {
     let mut answers = fleet.each(slots, call.clone());
-    let is_full = |slot: &Slot| matches!(&answers[slot.index()], Some(Err(e)) if reserve::is_out_of_space(e));
+    let is_full = |slot: &Slot| matches!(&answers[slot.index()], Some(Err(e)) if is_out_of_space(e));
     let (done, full): (SlotSet, SlotSet) = (succeeded(&answers), slots.iter().filter(is_full).collect());
     if done.len() < WRITE_QUORUM && done.len() + full.len() >= WRITE_QUORUM {
         // Ignore errors: if a slot cannot give up its reserve, the retried call fails and reports that.

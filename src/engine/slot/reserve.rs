@@ -23,9 +23,13 @@
 //!
 //! A part for merges follows, while the write buffer holds many inserts or there are sorted runs.
 //!
+//! A single part that all such work shares is not enough. A merge that cannot finish would use it up, and the removal that is
+//! to make room would then find none. And the part for merges follows the write buffer, which can exceed any share of the log.
+//!
 //! Two slots share a disk, and each can take the space that the other gives up. So the reserve is given up in small
 //! steps, and it is allocated again before the log or a repair gets space.
 
+use crate::engine::disk::limits::is_out_of_space;
 use crate::engine::disk::{ALLOCATION_STEP_MIN, SlotDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::STRIPE;
@@ -365,11 +369,6 @@ fn unless_full(result: io::Result<()>) -> io::Result<()> {
         Err(e) if is_out_of_space(&e) => Ok(()),
         other => other,
     }
-}
-
-/// Whether the error means that the disk is full, or a quota is reached.
-pub fn is_out_of_space(e: &io::Error) -> bool {
-    matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 #[cfg(test)]

@@ -3,13 +3,14 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, format};
 use crate::engine::disk::SlotDir;
+use crate::engine::disk::limits::is_out_of_space;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::format::{group, tail_file};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::slot::punch::{PUNCH, punch};
 use crate::engine::slot::read_around::{read_or_empty, read_whole};
-use crate::engine::slot::reserve::{is_out_of_space, with_reserve_of_tails};
+use crate::engine::slot::reserve::with_reserve_of_tails;
 use crate::health::Gap;
 use std::io;
 

@@ -2,11 +2,11 @@
 //! full copies and which as fragments, or reads one stripe and converts it.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use crate::engine::disk::limits::is_out_of_space;
 use crate::engine::repair::coding::{CodingError, CodingFacts, CodingPass, PassStep, StripePlace};
 use crate::engine::slot::cold::assembly::StripeSpec;
 use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob};
 use crate::engine::slot::cold::search::{SearchPurpose, SearchStep, StripeSearch};
-use crate::engine::slot::reserve::is_out_of_space;
 use crate::health::Gap;
 use std::io;
 

@@ -7,6 +7,7 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, Slot, SlotSet, format};
 use crate::engine::disk::buffers::with_buffer;
 use crate::engine::disk::file::epoch_lock::EpochLock;
+use crate::engine::disk::limits::is_out_of_space;
 use crate::engine::disk::{self, Fleet, SlotDir};
 use crate::engine::format::erasure_code::CELL;
 use crate::engine::format::file_name::FileName;
@@ -316,7 +317,7 @@ fn swap_to_fragment(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io:
         // Flush the existing fragment, because a killed process may have left it in the device's cache.
         dir.flush(name)?;
     } else if let Err(e) = write_cells(dir, slot, (spec, coded), &wrong.bad, SpaceNeed::Swap) {
-        if end_before == 0 && reserve::is_out_of_space(&e) {
+        if end_before == 0 && is_out_of_space(&e) {
             check_no_successor(dir, spec)?;
             unless_missing(dir.punch(name, offset, STRIPE))?;
         }

@@ -6,6 +6,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::checkpoint::freed::FreedRanges;
+use crate::engine::disk::limits::is_out_of_space;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::ColdSetting;
 use crate::engine::quorum::WRITE_QUORUM;
@@ -13,7 +14,6 @@ use crate::engine::repair::coding::{CodingError, CodingFacts, CodingPass, LogAge
 use crate::engine::slot::cold::coder::{CodingTask, TaskStep};
 use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob};
 use crate::engine::slot::job::{Job, JobKind};
-use crate::engine::slot::reserve::is_out_of_space;
 use crate::engine::writer::replicator::copy_set::{CopySet, CopyState};
 use crate::engine::writer::replicator::facts::CodingStatus;
 use crate::engine::writer::replicator::fence::FenceChecks;
