@@ -282,8 +282,10 @@ mod as_root {
     fn a_volume_that_ends_up_on_one_disk_is_reported() {
         let dir = common::dir();
         let disks = disks(dir.path());
-        let [a, b, _] = common::make_azs(&disks[0].path);
+        let [a, ..] = common::make_azs(&disks[0].path);
         Volume::create([&a, &disks[1].path], &options()).unwrap().close().unwrap();
+        let b = disks[0].path.join("copy");
+        common::copy(&disks[1].path, &b);
         let volume = Volume::open([&a, &b], &options()).unwrap();
         until(|| volume.health().whole() == 6 && volume.health().condition(ConditionKind::LayoutUnsafe).is_some());
         volume.close().unwrap();
