@@ -271,6 +271,10 @@ mod as_root {
         let volume = Volume::create(at, &options()).unwrap();
         let is_reported = |health: Health| health.condition(ConditionKind::LayoutUnsafe).is_some();
         until(|| can_be_lost(&volume.health()) == [true, true]);
+        let metrics = volume.health().prometheus();
+        for family in ["can_be_lost", "repairs_total", "errors_total", "departures_total"] {
+            assert_eq!(metrics.matches(&format!("quorate_disk_{family}{{disk=\"loop")).count(), 2, "{metrics}");
+        }
         volume.replace(Slot(5), &b).unwrap();
         until(|| is_reported(volume.health()) && can_be_lost(&volume.health()) == [false, true]);
         volume.close().unwrap();

@@ -1,6 +1,7 @@
 //! The disks below a volume's slots, and which of them it can lose.
 
 use crate::base::lsn::{SLOTS, Slot};
+use crate::health::FaultCounts;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -19,6 +20,8 @@ pub struct DiskHealth {
     /// The complete copies that are known to lie on other disks. With three, the loss of this disk loses no data. With
     /// four, commits go on.
     pub copies_elsewhere: usize,
+    /// The sum of its slots' faults.
+    pub faults: FaultCounts,
 }
 
 impl DiskHealth {
@@ -33,7 +36,7 @@ impl DiskHealth {
 pub(crate) struct DiskLayout(pub [Option<BTreeSet<PathBuf>>; SLOTS]);
 
 impl DiskLayout {
-    /// The disks, in the order of their slots.
+    /// The disks, in the order of their slots, and without their faults.
     pub fn disks(&self, is_complete: impl Fn(Slot) -> bool) -> Vec<DiskHealth> {
         let slots_with = |is_wanted: &dyn Fn(&BTreeSet<PathBuf>) -> bool| {
             Vec::from_iter(Slot::ALL.into_iter().filter(|slot| self.0[slot.index()].as_ref().is_some_and(is_wanted)))
@@ -44,11 +47,17 @@ impl DiskLayout {
                 name: Some(disk.file_name().unwrap_or_default().to_string_lossy().into()),
                 slots: slots_with(&|disks| disks.contains(disk)),
                 copies_elsewhere: others.into_iter().filter(|slot| is_complete(*slot)).count(),
+                faults: FaultCounts::default(),
             }
         };
         let mut all = Vec::from_iter(BTreeSet::from_iter(self.0.iter().flatten().flatten()).into_iter().map(known));
         // A disk that cannot be determined may be any of the others.
-        all.push(DiskHealth { name: None, slots: slots_with(&BTreeSet::is_empty), copies_elsewhere: 0 });
+        all.push(DiskHealth {
+            name: None,
+            slots: slots_with(&BTreeSet::is_empty),
+            copies_elsewhere: 0,
+            faults: FaultCounts::default(),
+        });
         all.retain(|disk| !disk.slots.is_empty());
         all.sort_by_key(|disk| disk.slots[0]);
         all

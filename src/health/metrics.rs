@@ -2,7 +2,7 @@
 
 use crate::base::time::micros_of;
 use crate::health::condition::{Condition, ConditionKind, Severity};
-use crate::health::{BackupHealth, Debt, Health, SlotHealth};
+use crate::health::{BackupHealth, Debt, DiskHealth, Health, SlotHealth};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -138,6 +138,10 @@ impl Health {
         let slots = |of: &dyn Fn(&SlotHealth) -> u64| {
             self.slots.iter().map(|slot| (Some(("slot".into(), slot.slot.to_string())), of(slot) as f64)).collect()
         };
+        let disks = |of: fn(&DiskHealth) -> u32| {
+            let label = |disk: &DiskHealth| Some(("disk".into(), disk.name.as_deref().unwrap_or("unknown").into()));
+            self.disks.iter().map(|disk| (label(disk), of(disk).into())).collect()
+        };
         let (space, repair, commits) = (&self.space, &self.repair, &self.commits);
         let bucket = |i: usize| {
             let limit =
@@ -162,6 +166,14 @@ impl Health {
             ("slot_repairs_total", "Repairs of damaged data", slots(&|s| s.faults.repairs.into())),
             ("slot_errors_total", "Reads and writes that failed", slots(&|s| s.faults.errors.into())),
             ("slot_departures_total", "Times that the slot became unavailable", slots(&|s| s.faults.departures.into())),
+            ("disk_can_be_lost", "1 if the volume would survive the disk's loss", disks(|d| d.can_be_lost().into())),
+            ("disk_repairs_total", "Repairs of damaged data on the disk", disks(|d| d.faults.repairs)),
+            ("disk_errors_total", "Reads and writes that failed on the disk", disks(|d| d.faults.errors)),
+            (
+                "disk_departures_total",
+                "Times that a slot on the disk became unavailable",
+                disks(|d| d.faults.departures),
+            ),
             ("commits_total", "Commits", one(commits.count)),
             (
                 "commit_seconds_bucket",

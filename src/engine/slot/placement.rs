@@ -583,7 +583,11 @@ pub(crate) fn az_health(azs: &Azs) -> Vec<AzHealth> {
 
 /// The disks as [`Health`](crate::Health) reports them.
 pub(crate) fn disk_health(azs: &Azs, slots: &[SlotHealth]) -> Vec<DiskHealth> {
-    azs.disks.layout().disks(|slot| slots[slot.index()].is_whole())
+    let mut disks = azs.disks.layout().disks(|slot| slots[slot.index()].is_whole());
+    for disk in &mut disks {
+        disk.faults = disk.slots.iter().map(|slot| slots[slot.index()].faults).sum();
+    }
+    disks
 }
 
 /// Makes an error about the whole volume name the directory that the user gave, and not an AZ that was derived from it.

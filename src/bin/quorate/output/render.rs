@@ -79,6 +79,16 @@ pub fn slots_in(health: &quorate::Health, az: &quorate::AzHealth) -> Vec<quorate
     health.slots.iter().filter(|slot| az.slots.contains(&slot.slot)).cloned().collect()
 }
 
+/// The effect that the loss of a disk would have.
+pub fn loss_of(disk: &quorate::DiskHealth) -> &'static str {
+    match disk.copies_elsewhere {
+        _ if disk.name.is_none() => "may be the same disk as any other",
+        4.. => "can be lost, and commits go on",
+        3 => "can be lost, but commits then wait for a new disk",
+        _ => "must not be lost",
+    }
+}
+
 /// Names all directories that share a disk. None if there are none.
 pub fn shared_device(health: &quorate::Health) -> Option<String> {
     let is_unknown = health.shared_devices.iter().any(|(az, _)| health.azs[*az].is_disk_unknown);

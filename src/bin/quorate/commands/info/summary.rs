@@ -54,13 +54,8 @@ fn status(worst: Option<Severity>, complete: usize, shared_disks: Option<&str>) 
 
 fn render_disk(disk: &DiskHealth) -> String {
     let copies = format!("{} of 6 copies", disk.slots.len());
-    let Some(name) = &disk.name else { return format!("unknown: {copies}, which may share a disk with any others") };
-    let outcome = match disk.copies_elsewhere {
-        4.. => "can be lost, and commits go on",
-        3 => "can be lost, but commits then wait for a new disk",
-        _ => "must not be lost",
-    };
-    format!("{name}: {copies}; {outcome}")
+    let faults = if disk.faults == FaultCounts::default() { String::new() } else { format!("; {}", disk.faults) };
+    format!("{}: {copies}; {}{faults}", disk.name.as_deref().unwrap_or("unknown"), render::loss_of(disk))
 }
 
 fn is_standby(health: &Health) -> bool {
@@ -107,7 +102,11 @@ fn backup(backup: &BackupHealth) -> String {
 fn directory(az: &AzHealth, slots: &[SlotHealth]) -> String {
     let target = link_target(&az.path).map_or(String::new(), |target| format!(" (in {target})"));
     let complete = slots.iter().filter(|slot| is_complete(slot)).count();
-    let state = if az.present { format!("{complete} of {} copies complete", slots.len()) } else { "missing".into() };
+    let state = if az.present {
+        format!("{complete} of {} copies complete", slots.len())
+    } else {
+        "missing or not responding".into()
+    };
     let volatile = if az.volatile { "; this file system does not survive a reboot" } else { "" };
     let faults: FaultCounts = slots.iter().map(|slot| slot.faults).sum();
     let faults = if faults == FaultCounts::default() { String::new() } else { format!("; {faults}") };

@@ -6,7 +6,7 @@ use crate::commands::info::{check, render_slot_state};
 use crate::commands::{family, history};
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{Away, Condition, ConditionKind, FaultCounts, Fork, Health, Severity, SlotHealth};
+use quorate::{Away, Condition, ConditionKind, DiskHealth, FaultCounts, Fork, Health, Severity, SlotHealth};
 use std::time::{Duration, SystemTime};
 
 const REFRESH_SECONDS: u32 = 5;
@@ -24,6 +24,7 @@ pub fn render(path: &VolumePath, reading: &Reading, charts: Html, cluster: Html)
     if let Some(health) = &reading.health {
         sections.extend([
             copies(reading, health),
+            disks(health),
             backup(reading, health),
             forks(path, reading, health),
             volume(health),
@@ -117,10 +118,22 @@ fn copies(reading: &Reading, health: &Health) -> Html {
         };
         let state = [badge(tone, word)].into_iter().chain((!why.is_empty()).then(|| remark(&why)));
         let free = text(free_bytes(slot).map_or("unknown".into(), render::bytes));
-        let faults = if slot.faults == FaultCounts::default() { text("none") } else { text(slot.faults) };
-        [text(slot.slot), state.collect(), faults, free, element("code", "", [text(slot.path.display())])]
+        [text(slot.slot), state.collect(), faults(slot.faults), free, element("code", "", [text(slot.path.display())])]
     };
     section("Copies", [table(["Slot", "State", "Faults", "Free on disk", "Directory"], health.slots.iter().map(row))])
+}
+
+fn disks(health: &Health) -> Html {
+    let row = |disk: &DiskHealth| {
+        let slots = Vec::from_iter(disk.slots.iter().map(ToString::to_string)).join(", ");
+        [text(disk.name.as_deref().unwrap_or("unknown")), text(slots), faults(disk.faults), text(render::loss_of(disk))]
+    };
+    let rows = table(["Disk", "Slots", "Faults", "Redundancy"], health.disks.iter().map(row));
+    if health.disks.len() > 1 { section("Disks", [rows]) } else { Html::default() }
+}
+
+fn faults(faults: FaultCounts) -> Html {
+    if faults == FaultCounts::default() { text("none") } else { text(faults) }
 }
 
 /// The free space on a slot's disk. A slot that is away is not asked, because its disk may hang.
