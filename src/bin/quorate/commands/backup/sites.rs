@@ -61,6 +61,7 @@ pub fn forget(ctx: &Context, path: &VolumePath, name: &str) -> Result<(), CliErr
 }
 
 /// Tells the standbys of the volume's present bucket that its log goes to `next` from now on, or nowhere.
+#[cfg_attr(not(feature = "serve"), expect(dead_code, reason = "only `serve` changes its bucket while it runs"))]
 pub fn leave(health: &Health, next: Option<&str>) {
     let Some(old) = health.backup.as_ref().filter(|old| Some(&*old.bucket) != next && followed(health).is_none())
     else {
