@@ -52,6 +52,7 @@ fn a_disk_that_keeps_damaging_its_copy_is_named_until_it_is_replaced_or_cleared(
     let health = stored(placement.clone());
     assert!(failing(&health).is_some_and(|cause| cause.contains("slot 2 in the second directory")), "{health:?}");
     assert_eq!(Vec::from_iter(health.slots.iter().map(|slot| slot.faults.repairs)), [0, 0, 3, 3, 0, 3]);
+    assert_eq!(Vec::from_iter(health.disks.iter().map(|disk| disk.faults.repairs)), [9]);
     assert!(health.repair.scrubbed.is_some_and(|time| time.elapsed().unwrap_or_default() < 10 * PATIENCE));
 
     // The other disks remember a disk that is away.

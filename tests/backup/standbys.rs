@@ -318,6 +318,32 @@ fn a_switch_that_fails_after_it_has_stopped_the_writer_stays_unfinished_until_it
 }
 
 #[test]
+fn a_replaced_primary_whose_fence_is_damaged_takes_no_commit() {
+    let site = Site::new(99);
+    let dir = site.dir("a");
+    write(&site.create_without_backup("a"), 1);
+    quorate::backup::switch_over(&dir, &site.backup(), &site.options()).unwrap();
+    let is_refused = || {
+        let error = Volume::open(&dir, &site.options()).map(drop).unwrap_err();
+        assert!(error.kind() == quorate::ErrorKind::Damaged && error.to_string().contains("any fence"), "{error}");
+        assert_eq!(number(&Volume::open_read_only(&dir, &site.options()).unwrap().view()), 1);
+    };
+    let records = crate::common::metadata::files(&dir);
+    records.iter().for_each(|file| std::fs::write(file, "x").unwrap());
+    is_refused();
+
+    // Up to format 5, the fence is a file in each AZ.
+    records.iter().for_each(|file| std::fs::remove_file(file).unwrap());
+    let fences = [0, 1, 2].map(|az| dir.join(format!("az-{az}/fenced")));
+    for damage in ["", "x"] {
+        fences.iter().for_each(|file| std::fs::write(file, damage).unwrap());
+        is_refused();
+    }
+    fences.iter().for_each(|file| std::fs::remove_file(file).unwrap());
+    write(&Volume::open(&dir, &site.options()).unwrap(), 2);
+}
+
+#[test]
 fn a_promotion_in_an_older_copy_of_the_bucket_fences_the_old_volume() {
     for (has_read_more, keeps_running) in [(true, false), (false, false), (true, true)] {
         let site = Site::new(98);

@@ -228,9 +228,9 @@ impl Azs {
             backup: StoredBackup::default(),
             writer: None,
         };
-        let record = MetadataSlots::of(&azs).read_briefly().current;
-        azs.disks.note_spread(record.get(SPREAD).is_some());
-        Ok(Azs { backup: StoredBackup::of(&record), ..azs })
+        let copies = MetadataSlots::of(&azs).read_briefly();
+        azs.disks.note_spread(copies.current.get(SPREAD).is_some());
+        Ok(Azs { backup: StoredBackup::of(&copies), ..azs })
     }
 
     /// The AZs of a temporary volume: none is present.

@@ -23,8 +23,8 @@
 //!
 //! A part for merges follows, while the write buffer holds many inserts or there are sorted runs.
 //!
-//! A single part that all such work shares is not enough. A merge that cannot finish would use it up, and the removal that is
-//! to make room would then find none. And the part for merges follows the write buffer, which can exceed any share of the log.
+//! A single part that all such work shares is not enough. A merge that cannot finish would use it up, and commits would
+//! then not resume after a removal has made room. And the part for merges follows the write buffer, which can exceed any share of the log.
 //!
 //! Two slots share a disk, and each can take the space that the other gives up. So the reserve is given up in small
 //! steps, and it is allocated again before the log or a repair gets space.

@@ -54,18 +54,41 @@ fn note(az: &OldFiles, name: &str) -> Option<BackupNote> {
     BackupNote::decode(rest.rsplit_once('\n').filter(|(text, _)| is_checksum_of(text, checksum))?.0)
 }
 
-/// Adds the entries of the side files in the AZs. Returns whether two AZs have answered, which together have every change.
-pub(super) fn add(azs: &SideDirs, record: &mut Metadata) -> bool {
+/// How much of the old side files is known.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum OldFilesRead {
+    /// They are imported, or two AZs have answered, which together have every change.
+    Whole,
+    TooFew,
+    /// The volume has a fence, but no good copy of it.
+    DamagedFence,
+}
+
+/// Adds the entries of the side files in the AZs.
+pub(super) fn add(azs: &SideDirs, record: &mut Metadata) -> OldFilesRead {
     let answers = Vec::from_iter(azs.each(|az| load(&**az)).into_iter().flatten());
     merge(&answers, record);
-    answers.len() >= 2
+    if answers.len() < 2 {
+        OldFilesRead::TooFew
+    } else if has_fence(&answers) && record.get(FENCE).is_none() {
+        OldFilesRead::DamagedFence
+    } else {
+        OldFilesRead::Whole
+    }
+}
+
+/// A file counts if half of the AZs have it, because one that was away may have kept a removed file.
+fn is_in_half(count: usize, of: usize) -> bool {
+    2 * count >= of
+}
+
+fn has_fence(azs: &[OldFiles]) -> bool {
+    is_in_half(azs.iter().filter(|az| az.contains_key(FENCE)).count(), azs.len())
 }
 
 fn merge(azs: &[OldFiles], record: &mut Metadata) {
     let names = BTreeSet::from_iter(azs.iter().flat_map(|az| az.keys().map(String::as_str)));
     let after = |prefix: &str| Vec::from_iter(names.iter().filter_map(|name| name.strip_prefix(prefix)));
-    // A file counts if half of the AZs have it, because one that was away may have kept a removed file.
-    let is_in_half = |count: usize, of: usize| 2 * count >= of;
 
     let fences = Vec::from_iter(azs.iter().filter_map(|az| note(az, FENCE)));
     let notes = Vec::from_iter(azs.iter().filter_map(|az| note(az, BACKUP)));
@@ -74,7 +97,7 @@ fn merge(azs: &[OldFiles], record: &mut Metadata) {
     // A stop leaves a note in one AZ at most.
     let runs = |newest: &&BackupNote| notes.len() >= 2 || Some(newest.written_us) > stopped;
     let backup = notes.iter().max_by_key(|note| note.written_us).filter(runs);
-    for (name, note) in [(BACKUP, backup), (FENCE, fences.first().filter(|_| is_in_half(fences.len(), azs.len())))] {
+    for (name, note) in [(BACKUP, backup), (FENCE, fences.first().filter(|_| has_fence(azs)))] {
         if let Some((note, Ok(entry))) = note.map(|note| (note, note.to_entry())) {
             record.put(name, note.written_us, entry);
         }
@@ -152,7 +175,8 @@ mod tests {
             (&["", "", "backup:4"], BACKUP, true),
             (&["fenced:1", "fenced:2", ""], FENCE, true),
             (&["fenced:1", ""], FENCE, true),
-            (&["fenced:1", "", "fenced"], FENCE, false),
+            (&["fenced:1", "", "fenced"], FENCE, true),
+            (&["fenced:1", "", ""], FENCE, false),
             (&["condition-x", "condition-x", ""], "condition-x", true),
             (&["condition-x", "condition-x.old", ""], "condition-x", false),
             (&["left-out-ID", "", ""], LEFT_OUT, true),

@@ -5,7 +5,7 @@
 //! successor, so its late write cannot undo that one's changes.
 
 use super::dirs::{SideDirs, SideError};
-use super::old_files;
+use super::old_files::{self, OldFilesRead};
 use super::record_file::{self, RecordWrite, SlotRecords};
 use super::secret_files::SecretFile;
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
@@ -89,16 +89,16 @@ impl MetadataSlots {
 
     pub fn read(self) -> MetadataCopies {
         let first = self.read_slots();
-        if first.is_whole {
+        if first.is_whole() {
             return first;
         }
         let mut old = Metadata::new(first.stored.volume);
-        let has_all_old = old_files::add(&first.at.azs, &mut old);
+        let old_files = old_files::add(&first.at.azs, &mut old);
         // Another process may have imported and deleted the old files meanwhile.
         let mut copies = first.at.read_slots();
-        if !copies.is_whole {
+        if !copies.is_whole() {
             copies.current.merge(&old);
-            copies.is_whole = has_all_old;
+            copies.old_files = old_files;
         }
         copies
     }
@@ -114,7 +114,8 @@ impl MetadataSlots {
         let mut stored = Metadata::new(self.volume.unwrap_or_default());
         let volume = stored.volume;
         copies.iter().flatten().flat_map(|copy| copy.of(volume)).for_each(|record| stored.merge(record));
-        MetadataCopies { at: self, copies, current: stored.clone(), is_whole: stored.get(IMPORTED).is_some(), stored }
+        let old_files = if stored.get(IMPORTED).is_some() { OldFilesRead::Whole } else { OldFilesRead::TooFew };
+        MetadataCopies { at: self, copies, current: stored.clone(), old_files, stored }
     }
 
     fn volume_of_superblocks(&self) -> Option<Uuid> {
@@ -137,8 +138,7 @@ pub(crate) struct MetadataCopies {
     pub(super) stored: Metadata,
     /// The same with the old side files, as long as those are not imported.
     pub current: Metadata,
-    /// Enough AZs have shown their old side files, or those are imported.
-    is_whole: bool,
+    old_files: OldFilesRead,
 }
 
 impl MetadataCopies {
@@ -148,11 +148,21 @@ impl MetadataCopies {
         let has_good = self.count(|copy| copy.of(self.stored.volume).next().is_some()) > 0;
         if self.count(|_| true) < READ_MIN {
             Err(SettingsError::Away)
-        } else if damaged >= WRITTEN_MIN || damaged > 0 && !has_good {
+        } else if damaged >= WRITTEN_MIN || damaged > 0 && !has_good || self.old_files == OldFilesRead::DamagedFence {
             Err(SettingsError::Damaged)
         } else {
             Ok(())
         }
+    }
+
+    /// Fails unless every entry is known, also those that are still in old side files.
+    pub fn check_whole(&self) -> Result<(), SettingsError> {
+        self.check()?;
+        if self.is_whole() { Ok(()) } else { Err(SettingsError::Away) }
+    }
+
+    fn is_whole(&self) -> bool {
+        self.old_files == OldFilesRead::Whole
     }
 
     pub(super) fn count(&self, is_counted: impl Fn(&SlotRecords) -> bool) -> usize {
@@ -209,7 +219,7 @@ impl MetadataCopies {
     pub fn fill(&self, own: SlotSet) -> Result<(), SideError> {
         self.check_readable()?;
         let mut record = self.current.clone();
-        if self.is_whole {
+        if self.is_whole() {
             record.put(IMPORTED, 1, "yes");
         }
         // The progress of a backup is only in the working place.
@@ -229,7 +239,7 @@ impl MetadataCopies {
         let write = RecordWrite { are_slots_own: true, ..self.durable_write(record) };
         let needed = lacking.count().min(WRITTEN_MIN);
         let written = lacking.needing(needed).change(move |dir| write.run(&**dir))?;
-        if self.is_whole && holders + written.iter().flatten().count() >= WRITTEN_MIN {
+        if self.is_whole() && holders + written.iter().flatten().count() >= WRITTEN_MIN {
             old_files::remove(&self.at.azs, &own_slots);
         }
         Ok(())

@@ -12,6 +12,7 @@ use crate::engine::recovery::open::LockStep;
 use crate::engine::slot::earlier_writes;
 use crate::engine::slot::lock_files::{self, WriterLocks};
 use crate::engine::slot::placement::Azs;
+use crate::engine::slot::side::stored_backup::StoredBackup;
 use crate::engine::slot::workers::Workers;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{ErrorKind, OpenError, RemoteError};
@@ -101,6 +102,11 @@ impl Locking<'_> {
         let OpenMode { overrules, heir, claim_by, .. } = self.mode;
         // If one of the directories belongs to another volume, ignore the lock file there.
         self.reached = self.reached.only(slots);
+        // Enough slots have answered now, so an error is about the record, and not about missing disks.
+        if self.reached.backup.is_unknown && !self.mode.is_clone {
+            self.reached.backup = StoredBackup::read_whole(&self.reached)?;
+            self.reached.backup.check_not_fenced()?;
+        }
         if overrules != BY_FORCE {
             match lock_files::holder_above(&self.reached, overrules) {
                 (Some(Holder { pid, epoch, inherited: true }), _) => {

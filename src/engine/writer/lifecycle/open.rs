@@ -126,10 +126,8 @@ impl OpenVolume {
             fork_places::make_missing(at, options.allow_volatile, options.allow_remote);
         }
         let mut azs = Azs::open(at, options.allow_volatile, options.allow_remote)?;
-        if let Some(fence) = &azs.backup.fence
-            && !mode.is_clone
-        {
-            return Err(fence.fenced().into());
+        if !mode.is_clone {
+            azs.backup.check_not_fenced()?;
         }
         if let Some((_, known)) = mode.heir {
             // A failover uses short timeouts, so an AZ that did not answer may just be slow. For such an AZ, use what
@@ -160,6 +158,7 @@ impl OpenVolume {
         // thread does that later instead.
         let follows_kill = !opened.recovered.clean && heir.is_none();
         let Some((_, locks)) = locking.taken else { unreachable!("an open that succeeds has called for its lock") };
+        azs.backup = locking.reached.backup;
         if opened.geometry.is_fork && options.backup.is_some() {
             return Err(OpenError::Options(NO_BACKUP_OF_FORK.into()));
         }

@@ -24,7 +24,7 @@ pub fn render(path: &VolumePath, reading: &Reading, charts: Html, cluster: Html)
     if let Some(health) = &reading.health {
         sections.extend([
             copies(reading, health),
-            disks(health),
+            disks(&health.disks),
             backup(reading, health),
             forks(path, reading, health),
             volume(health),
@@ -123,13 +123,13 @@ fn copies(reading: &Reading, health: &Health) -> Html {
     section("Copies", [table(["Slot", "State", "Faults", "Free on disk", "Directory"], health.slots.iter().map(row))])
 }
 
-fn disks(health: &Health) -> Html {
+fn disks(disks: &[DiskHealth]) -> Html {
     let row = |disk: &DiskHealth| {
         let slots = Vec::from_iter(disk.slots.iter().map(ToString::to_string)).join(", ");
         [text(disk.name.as_deref().unwrap_or("unknown")), text(slots), faults(disk.faults), text(render::loss_of(disk))]
     };
-    let rows = table(["Disk", "Slots", "Faults", "Redundancy"], health.disks.iter().map(row));
-    if health.disks.len() > 1 { section("Disks", [rows]) } else { Html::default() }
+    let rows = table(["Disk", "Slots", "Faults", "Redundancy"], disks.iter().map(row));
+    if disks.len() > 1 { section("Disks", [rows]) } else { Html::default() }
 }
 
 fn faults(faults: FaultCounts) -> Html {
@@ -212,6 +212,22 @@ fn volume(health: &Health) -> Html {
 mod tests {
     use super::*;
     use ConditionKind::*;
+
+    #[test]
+    fn each_of_several_disks_has_a_row() {
+        let dir = tempfile::tempdir().unwrap();
+        let volume = quorate::Volume::create(dir.path(), &quorate::Options::default().allow_volatile(true)).unwrap();
+        let disk = |name: &str, repairs| {
+            let mut disk = volume.health().disks[0].clone();
+            (disk.name, disk.copies_elsewhere, disk.faults.repairs) = (Some(name.into()), 3, repairs);
+            disk
+        };
+        assert_eq!(disks(&[disk("sda", 0)]).to_string(), "");
+        let table = disks(&[disk("sda", 0), disk("sdb", 7)]).to_string();
+        let (first, second) = table.split_once("sdb").unwrap();
+        assert!(first.contains("sda") && first.contains("none") && second.contains("repairs: 7"), "{table}");
+        assert_eq!(table.matches("commits then wait for a new disk").count(), 2);
+    }
 
     #[test]
     fn only_a_healthy_volume_on_three_disks_is_called_safe() {
