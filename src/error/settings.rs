@@ -11,8 +11,8 @@ pub enum SettingsError {
     #[error(
         "the settings cannot be read: their files are damaged, or not accessible to this user; if they are damaged, \
          delete the damaged files `metadata*` (up to 0.5: `settings` and `fenced`) in the volume's directories, and set them \
-         again with `quorate settings`. That also deletes the backup's status and any fence, so first \
-         make sure that no standby has replaced this volume"
+         again with `quorate settings`. That also deletes the backup's status and any fence, so run the volume's \
+         backup before you write to it: that fences it again if a standby has replaced it"
     )]
     Damaged,
     #[error("the settings were not changed: fewer than four slots can be used; reconnect a missing disk")]

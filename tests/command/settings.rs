@@ -216,6 +216,27 @@ fn damaged_settings_are_mended_or_reported_and_never_taken_for_none() {
 }
 
 #[test]
+fn the_backup_of_a_replaced_primary_brings_back_its_damaged_fence() {
+    let dir = common::dir();
+    let [db, far] = ["db", "far"].map(|name| format!("{}/{name}", text(dir.path())));
+    let url = format!("file://{}/bucket", text(dir.path()));
+    ok(&["create", &db]);
+    ok(&["backup", "run", &db, &url, "--once"]);
+    ok(&["follow", &far, "--from", &url, "--once"]);
+    ok(&["switch", &db]);
+    ok(&["promote", &far]);
+    let files = metadata::files(&db);
+    files.iter().for_each(|file| fs::write(file, "x").unwrap());
+    for command in [&["put", &db, "t", "k", "v"][..], &["follow", &db, "--from", &url, "--once"]] {
+        fails(command, 1, &["delete the damaged files", "run the volume's backup"]);
+    }
+    files.iter().for_each(|file| fs::remove_file(file).unwrap());
+    assert_ne!(run(&["backup", "run", &db, &url, "--once"]).code, 0);
+    assert_eq!(metadata::holders(&db, "fenced"), 6);
+    assert_eq!(run(&["put", &db, "t", "k", "v"]).code, 1);
+}
+
+#[test]
 fn the_disk_of_another_volume_neither_gives_nor_gets_settings() {
     let dir = common::dir();
     let [own, other] = ["own", "other"].map(|name| dir.path().join(name));

@@ -21,7 +21,7 @@ fn backups_standbys_and_restores_report_missing_protection() {
     warns(&["follow", &far, "--from", &url, "--once"], &["one device"]);
     std::fs::create_dir(&slot).unwrap();
     warns(&["replace", &new, "0", &slot], &["symbolic link"]);
-    super::fails(&["follow", &db, "--from", &url, "--once"], 1, &["no standby has replaced it"]);
+    super::fails(&["follow", &db, "--from", &url, "--once"], 1, &["no record that a standby has replaced it"]);
     ok(&["put", &db, "t", "k", "still writable"]);
 }
 

@@ -36,7 +36,7 @@ use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_lock::is_backup_running;
-use crate::engine::slot::side::stored_backup;
+use crate::engine::slot::side::stored_backup::{self, StoredBackup};
 use crate::engine::slot::workers::start;
 use crate::engine::writer::lifecycle::open::{new_directories, new_id};
 use crate::error::{ErrorKind, OpenError, RemoteError};
@@ -297,6 +297,9 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             }
             return self.mirror.jump(common, &self.log);
         }
+        if self.mirror.azs.backup.is_unknown {
+            self.mirror.azs.backup = StoredBackup::read_whole(&self.mirror.azs)?;
+        }
         let files = &self.mirror.azs.backup;
         let lineage = &self.log.lineage;
         let note = files.note.as_ref().filter(|note| note.term > 0 && note.bucket == bucket);
@@ -323,7 +326,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             };
             seeded_bug!(RejoinDiscards: acknowledged = Some(common));
             if !is_given_up && !is_replaced && !local.geometry.is_fork {
-                let why = "the volume is a primary, and no standby has replaced it: specify the standby's \
+                let why = "the volume is a primary, and has no record that a standby has replaced it: specify the standby's \
                         directories, or add --destroy (`Options::destroy`) to make this volume read-only";
                 return Err(OpenError::of_kind(ErrorKind::Invalid, why).into());
             } else if acknowledged.is_none_or(|end| bytes_in(own.history.entries(), common, end) > 0) {
