@@ -1,6 +1,8 @@
 //! Adapter for RocksDB. Writes use `WriteOptions::sync`, so a commit returns after an `fdatasync` of the log. Threads
 //! that write at the same time share one.
 
+mod tuning;
+
 use crate::peer::{self, Peer, Setup};
 use anyhow::{Context, Result};
 use rocksdb::{
@@ -20,7 +22,7 @@ pub fn open(setup: &Setup) -> Result<Box<dyn Peer>> {
     // An installed library would compress by default, and gain nothing from random values.
     options.set_compression_type(DBCompressionType::None);
     if setup.is_tuned {
-        tune(&mut options, &mut blocks, setup.has_large_values);
+        tuning::tune(&mut options, &mut blocks, setup.has_large_values);
     }
     options.set_block_based_table_factory(&blocks);
     options.set_max_write_buffer_number(2);
@@ -28,21 +30,6 @@ pub fn open(setup: &Setup) -> Result<Box<dyn Peer>> {
     let mut sync = WriteOptions::default();
     sync.set_sync(true);
     Ok(Box::new(Rocks { db: DB::open(&options, setup.dirs[0].join("kv.rocksdb"))?, sync }))
-}
-
-/// The usual advice for a new project, recycled logs, and blob files for large values.
-fn tune(options: &mut Options, blocks: &mut BlockBasedOptions, has_large_values: bool) {
-    blocks.set_bloom_filter(10.0, false);
-    blocks.set_block_size(16 << 10);
-    blocks.set_cache_index_and_filter_blocks(true);
-    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    options.set_level_compaction_dynamic_level_bytes(true);
-    options.set_max_background_jobs(6);
-    options.set_bytes_per_sync(1 << 20);
-    options.set_recycle_log_file_num(4);
-    options.set_enable_blob_files(has_large_values);
-    options.set_enable_blob_gc(has_large_values);
-    options.set_min_blob_size(4096);
 }
 
 impl Peer for Rocks {
