@@ -492,7 +492,7 @@ impl Options {
     }
 
     /// The percentage of time that repair and scrubbing may use under write load: 1 to 100, 12 by default. Without commits
-    /// they run as fast as the disks allow.
+    /// they run as fast as the disks allow. While only four copies are complete, a rebuild takes at least half of the time.
     #[doc(alias = "repair_time_percent")]
     pub fn repair_share(mut self, per_cent: u32) -> Options {
         self.repair_share = self.out_of_range.note("repair_share", per_cent, 1..=100, "from 1 to 100");

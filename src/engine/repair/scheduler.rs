@@ -11,6 +11,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::format::superblock::ScrubMark;
+use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::QuorumState;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::repair::copies::LogPart;
@@ -26,6 +27,8 @@ const UNREPAIRABLE_MAX: usize = 4096;
 /// For this long after a commit, repair pauses between its jobs, so that it takes only its allowed percentage of the
 /// time.
 const ACTIVE_AFTER_COMMIT: Duration = Duration::from_millis(100);
+/// The least percentage of the time that the filling of gaps takes while no complete copy can be spared.
+const URGENT_SHARE: u32 = 50;
 /// The longest pause between two repair jobs.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The number of frames that one repair job compares while no commits are running.
@@ -104,6 +107,8 @@ pub struct RepairJob {
     pub begun: Duration,
     /// The number of scrubs that were requested before this repair job began.
     scrubs_requested: u64,
+    /// The job fills a gap while at most four slots are complete.
+    is_urgent: bool,
 }
 
 impl RepairJob {
@@ -196,7 +201,9 @@ impl RepairScheduler {
         let JobChoice { why, stretch, part, targets, read, keep } = choice;
         let begun = inputs.now;
         let scrubs_requested = self.scrubs_requested;
-        Some(RepairJob { why, stretch, part, targets, read, keep, limits, begun, scrubs_requested })
+        let complete = inputs.writer.live().iter().filter(|slot| inputs.writer.past_gaps(*slot).is_empty());
+        let is_urgent = why == RepairReason::Gap && complete.count() <= WRITE_QUORUM;
+        Some(RepairJob { why, stretch, part, targets, read, keep, limits, begun, scrubs_requested, is_urgent })
     }
 
     /// The first frame for which a read has reported a bad copy. Frames that no longer hold any log are skipped.
@@ -319,7 +326,8 @@ impl RepairScheduler {
 
     /// Notes that a repair job has ended, and sets the pause before the next one.
     pub fn ended(&mut self, job: &RepairJob, now: Duration) {
-        self.ready_at = now + self.pause_after(now.saturating_sub(job.begun), now);
+        let share = if job.is_urgent { self.share.max(URGENT_SHARE) } else { self.share };
+        self.ready_at = now + self.pause_for(share, now.saturating_sub(job.begun), now);
         // If a new scrub was requested during this job, do not advance the scrub's position: the new scrub must read
         // this part of the log again.
         let is_current = job.scrubs_requested == self.scrubs_requested;
@@ -332,11 +340,11 @@ impl RepairScheduler {
     /// The pause after repair work that lasted `took`. While commits are running, the pause limits repair to its
     /// allowed percentage of the time.
     pub fn pause_after(&self, took: Duration, now: Duration) -> Duration {
-        if self.yields_to_commits(now) {
-            (took * (100 - self.share) / self.share).min(PAUSE_MAX)
-        } else {
-            Duration::ZERO
-        }
+        self.pause_for(self.share, took, now)
+    }
+
+    fn pause_for(&self, share: u32, took: Duration, now: Duration) -> Duration {
+        if self.yields_to_commits(now) { (took * (100 - share) / share).min(PAUSE_MAX) } else { Duration::ZERO }
     }
 
     /// When the next repair job may begin; none if it may begin now.
@@ -812,6 +820,18 @@ mod tests {
         s.scheduler.report_bad_copy(Lsn(5));
         let want = Slot::ALL.map(|slot| if slot == Slot(3) { Lsn::NONE } else { OPEN });
         assert_eq!(s.next().map(|u| u.limits), Some(want));
+    }
+
+    #[test]
+    fn a_rebuild_takes_half_of_the_time_while_only_four_copies_are_complete() {
+        for (slots, pause) in [(&[2][..], 60), (&[2, 3], 20)] {
+            let mut s = scene();
+            set(slots).iter().for_each(|slot| s.writer.mark_possible_gap(slot, gap(MIB, 3 * MIB)));
+            let job = s.next().unwrap();
+            s.now += Duration::from_millis(20);
+            s.scheduler.ended(&job, s.now);
+            assert_eq!(s.scheduler.due(s.now), Some(s.now + Duration::from_millis(pause)));
+        }
     }
 
     #[test]
