@@ -459,6 +459,12 @@ bugs! {
     LeafEndMissed,
     /// A state shows all entries that its journal's buffer has. Test: `a_state_has_no_later_entries_of_its_journal`.
     LaterEntriesShown,
+    /// Lengths and gaps are carried past a direct commit. Test: `a_direct_commit_ends_what_readers_have_found`.
+    DirectCommitUnnoted,
+    /// A length is carried past the removal of an older journal. Test: `a_length_is_counted_again_after_a_merge`.
+    LengthOutlivesJournal,
+    /// A gap is carried past an insert into it. Test: `an_insert_splits_a_gap`.
+    InsertInGapSkipped,
     /// A commit that changes a tree leaves the buffered entries of its keys. Test: `a_direct_commit_hides_buffered_keys`.
     BufferedKeyStays,
     /// Buffered entries in a removed range still count. Test: `a_removed_range_hides_buffered_keys`.

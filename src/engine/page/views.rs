@@ -19,7 +19,7 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -70,6 +70,8 @@ pub(crate) struct Reads {
     pub base: ArcSwapOption<ForkBase>,
     /// Keeps writers in other processes from punching the log that the views need.
     pub log_hold: Mutex<Option<LogHold>>,
+    /// See [`Reads::own_commits_from`].
+    own_commits_from: AtomicU64,
     owning_process: OwningProcess,
     ahead: Arc<Prefetcher>,
 }
@@ -93,9 +95,21 @@ impl Reads {
             structure: Mutex::new(None),
             base: ArcSwapOption::empty(),
             log_hold: Mutex::new(None),
+            own_commits_from: AtomicU64::new(Lsn::MAX.0),
             owning_process: OwningProcess::new(),
             ahead: Arc::default(),
         }
+    }
+
+    /// The states from this LSN on differ only by commits of this handle's writer, and not by a rewind or by another
+    /// process. It is `Lsn::MAX` without a writer.
+    pub fn own_commits_from(&self) -> Lsn {
+        Lsn(self.own_commits_from.load(Ordering::SeqCst))
+    }
+
+    /// Notes that the writer has opened the volume, or may rewind it, when the log ends at `tail`.
+    pub fn note_break(&self, tail: Lsn) {
+        self.own_commits_from.store(tail.0 + 1, Ordering::SeqCst);
     }
 
     /// The bytes of memory used by the page cache, and by the data that a higher layer derives from the pages

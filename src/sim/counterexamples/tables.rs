@@ -34,6 +34,9 @@ scenarios! {
     a_removed_table_has_no_entry_in_the_catalog [TableEntryStays]
     a_range_is_read_whole_from_behind [LeafEndMissed]
     a_state_has_no_later_entries_of_its_journal [LaterEntriesShown]
+    a_direct_commit_ends_what_readers_have_found [DirectCommitUnnoted]
+    a_length_is_counted_again_after_a_merge [LengthOutlivesJournal]
+    an_insert_splits_a_gap [InsertInGapSkipped]
     a_direct_commit_hides_buffered_keys [BufferedKeyStays]
     a_removed_range_hides_buffered_keys [HiddenRangeShown]
     a_merge_leaves_out_hidden_keys [HiddenKeyMerged]
@@ -227,6 +230,50 @@ pub fn a_state_has_no_later_entries_of_its_journal() -> Passed {
         store.insert(TABLE, 1, &[2][..])?.wait()?;
         let found = earlier.table(TABLE)?.get(1)?;
         assert!(found.is_some_and(|value| value.value() == [1]), "a state has a later commit");
+        Ok(())
+    })
+}
+
+/// The table's first key and its length.
+fn first_and_len(store: &Store) -> Result<(Option<u32>, u64), StoreError> {
+    let table = store.read()?.table(TABLE)?;
+    Ok((table.first()?.map(|(key, _)| key.value()), table.len()?))
+}
+
+/// Removes the keys below 100, of which 50 was never buffered, and has a reader find that gap. Then inserts 50.
+fn insert_into_a_gap(store: &Store, value: &[u8]) -> Result<(), StoreError> {
+    fill(store)?;
+    store.remove(TABLE, 50)?.wait()?;
+    store.wait_freed()?;
+    store.update(|txn| (0..50).chain(51..100).try_for_each(|key| txn.table(TABLE)?.remove(key)))?.1.wait()?;
+    assert_eq!(first_and_len(store)?, (Some(100), 100));
+    store.insert(TABLE, 50, value)?.wait()?;
+    assert_eq!(first_and_len(store)?, (Some(50), 101), "a new key is skipped");
+    Ok(())
+}
+
+pub fn a_direct_commit_ends_what_readers_have_found() -> Passed {
+    play(|store| insert_into_a_gap(store, LONG))
+}
+
+pub fn an_insert_splits_a_gap() -> Passed {
+    play(|store| insert_into_a_gap(store, &[1]))
+}
+
+pub fn a_length_is_counted_again_after_a_merge() -> Passed {
+    play(|store| {
+        fill(store)?;
+        buffer(store, &[1; 100])?;
+        store.insert(TABLE, 500, &[1][..])?.wait()?;
+        let before = store.volume().appended();
+        store.inner.merger.merge_some(before)?;
+        store.insert(TABLE, 501, &[1][..])?.wait()?;
+        assert_eq!(first_and_len(store)?.1, 202);
+        // The merge now skips this key.
+        store.insert(TABLE, 500, &[2][..])?.wait()?;
+        while store.inner.merger.merge_some(before)? {}
+        store.volume().sync().wait()?;
+        assert_eq!((buffered(store)?, first_and_len(store)?.1), (2, 202), "a key is counted twice");
         Ok(())
     })
 }

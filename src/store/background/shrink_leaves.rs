@@ -398,6 +398,7 @@ impl Shrinker {
         // Hold the tree lock, so that no commit writes a key to the tree again before its buffered removal is applied.
         let trees = self.locks.lock_trees()?;
         let layers = self.locks.lock_commits(mtr)?.journals(&self.volume)?.layers();
+        layers.0.iter().for_each(|layer| layer.buffer.is_unmerged.store(false, Ordering::SeqCst));
         let mut edit = Edit::of_merge(&self.volume, mtr.again());
         edit.mtr().uses_reserve(ReserveUse::Rewrite { for_cleaner });
         for page in leaves {

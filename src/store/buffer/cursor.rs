@@ -44,7 +44,13 @@ impl RunPart {
     fn cut(&mut self, layers: &BufferLayers, end: RangeEnd, table: u32, key: &[u8]) {
         let buffer = &layers.0[self.layer].buffer;
         let head = head_of(table, key);
-        let below = self.keys[self.left.clone()].partition_point(|own| own.order(buffer, head, || key).is_lt());
+        let is_below = |own: &SortedKey| own.order(buffer, head, || key).is_lt();
+        // The keys of a queue are often all on one side.
+        let below = match &self.keys[self.left.clone()] {
+            [first, ..] if !is_below(first) => 0,
+            [.., last] if is_below(last) => self.left.len(),
+            keys => keys.partition_point(is_below),
+        };
         match end {
             RangeEnd::Front => self.left.start += below,
             RangeEnd::Back => self.left.end = self.left.start + below,
@@ -62,8 +68,8 @@ struct PeekedVersion {
 
 /// A cursor over the buffered inserts and removals that determine the values of keys in a range.
 pub(crate) struct BufferCursor {
-    layers: Arc<BufferLayers>,
-    table: u32,
+    pub(super) layers: Arc<BufferLayers>,
+    pub(super) table: u32,
     /// The sorted lists of keys of all journals, newest journal first.
     parts: Vec<RunPart>,
     /// The entry that was peeked at each end, if any.
@@ -79,7 +85,8 @@ impl BufferCursor {
         let mut parts = Vec::new();
         for (number, layer) in layers.0.iter().enumerate().rev() {
             for keys in layer.buffer.runs(layer.end) {
-                let left = 0..keys.partition_point(|key| key.table() <= table);
+                let is_last_table = keys.last().is_some_and(|key| key.table() <= table);
+                let left = 0..if is_last_table { keys.len() } else { keys.partition_point(|key| key.table() <= table) };
                 let mut part = RunPart { layer: number, keys, left, passed: 0 };
                 part.cut(layers, RangeEnd::Front, table, from);
                 if let Some(to) = to {

@@ -4,13 +4,16 @@
 //! An entry's *place* is its byte offset in the arena. A *cell* is one slot of the hash index.
 
 use crate::base::locks::{Mutex, MutexGuard, RwLock};
+use crate::base::lsn::Lsn;
 use crate::store::buffer::arena::{AtomicWords, ByteArena};
+use crate::store::buffer::carried::Findings;
 use crate::store::buffer::journal::{JournalEntry, JournalKind};
 use crate::store::buffer::sorted::SortedKeys;
 use crate::store::catalog::journals::Journal;
+use crate::store::collections::ranges::RangeSet;
 use crate::store::error::StoreError;
 use std::hash::BuildHasher;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use zerocopy::little_endian::U32;
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
@@ -74,6 +77,12 @@ pub(crate) struct WriteBuffer {
     /// The extra work that readers have done because this write buffer is not merged yet. It is measured as the number
     /// of entries that they had to skip.
     pub wasted: AtomicU64,
+    /// The end of the newest commit to the journal. It is `Lsn::MAX` during a commit, and unless this process made it.
+    last_commit: AtomicU64,
+    /// This process has opened the journal, and has not begun to apply its entries to the trees.
+    pub is_unmerged: AtomicBool,
+    pub(super) lens: Findings<u64>,
+    pub(super) gaps: Findings<RangeSet>,
 }
 
 /// A guard with the exclusive right to add entries to a buffer.
@@ -107,11 +116,22 @@ impl WriteBuffer {
             pages_read: Mutex::new(0),
             sorted: Mutex::default(),
             wasted: AtomicU64::new(0),
+            last_commit: AtomicU64::new(Lsn::MAX.0),
+            is_unmerged: AtomicBool::new(false),
+            lens: Findings::default(),
+            gaps: Findings::default(),
         })
     }
 
     pub fn len(&self) -> u32 {
         self.len.load(Ordering::Acquire)
+    }
+
+    /// The end of the journal's newest commit, and the number of entries with it.
+    pub(super) fn last_commit(&self) -> Option<(Lsn, u32)> {
+        let end = self.last_commit.load(Ordering::SeqCst);
+        let len = self.len();
+        (end != Lsn::MAX.0 && end == self.last_commit.load(Ordering::SeqCst)).then_some((Lsn(end), len))
     }
 
     /// The approximate memory that the buffer uses, in bytes.
@@ -241,6 +261,16 @@ impl WriteBuffer {
 }
 
 impl BufferFiller<'_> {
+    /// Call this before a commit is appended to the log.
+    pub fn begin_commit(&mut self) {
+        self.buffer.last_commit.store(Lsn::MAX.0, Ordering::SeqCst);
+    }
+
+    /// Call this once the buffer has the entries of the commit that ends at `end`.
+    pub fn end_commit(&mut self, end: Lsn) {
+        self.buffer.last_commit.store(end.0, Ordering::SeqCst);
+    }
+
     /// Adds an entry, whose encoding is `bytes`. Returns false if it exceeds the journal's limits.
     #[must_use]
     pub fn push(&mut self, entry: JournalEntry<'_>, bytes: &[u8]) -> bool {

@@ -4,7 +4,8 @@
 //! appends its entries to a [`journal`] and adds them to that journal's hash [`index`] in memory. Journals are ordinary
 //! pages of the volume, so past states, members, backups and rewinds need no special handling. A read consults the
 //! journals from newest to oldest, then the table's sorted [`runs`] from newest to oldest, and finally its tree. Scans
-//! sort new keys on demand.
+//! sort new keys on demand. A table's length, and the ranges whose keys are all removed, are [`carried`] from one state to
+//! the next.
 //!
 //! A journal goes through these states:
 //!
@@ -37,9 +38,11 @@
 //!   entries in the same MTR. Readers and the merge skip hidden entries, so an old value never overwrites a newer one.
 
 mod arena;
+pub(crate) mod carried;
 pub(crate) mod cursor;
 pub(crate) mod damaged_journal;
 pub(crate) mod filters;
+mod gaps;
 pub(crate) mod holders;
 pub(crate) mod index;
 pub(crate) mod journal;

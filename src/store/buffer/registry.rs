@@ -5,6 +5,7 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::page::views::{ReadPoint, SharedStructure};
 use crate::health::Debt;
+use crate::store::buffer::carried::DirectCommits;
 use crate::store::buffer::filters::LeafFilters;
 use crate::store::buffer::holders::{BufferHolder, BufferHolders, HeldBuffers};
 use crate::store::buffer::index::{BufferFiller, WriteBuffer};
@@ -29,6 +30,7 @@ pub(crate) struct BufferRegistry {
     pub filters: LeafFilters,
     pub run_filters: RunFilters,
     pub run_waste: RunWaste,
+    pub direct_commits: DirectCommits,
 }
 
 #[derive(Default)]
@@ -144,8 +146,13 @@ impl BufferRegistry {
 }
 
 /// Finds the journal entries that a state sees, and loads those that `buffer` lacks. The journal's last page gives
-/// their number.
+/// their number, unless the state is known to have them all.
 pub(crate) fn read_layer(pages: &TxnSnapshot, buffer: Arc<WriteBuffer>) -> Result<BufferLayer, StoreError> {
+    if let Some((end, count)) = buffer.last_commit()
+        && (pages.view.state().reads().own_commits_from()..=pages.view.lsn()).contains(&end)
+    {
+        return Ok(BufferLayer::new(buffer, count));
+    }
     let ids = JournalPages::read(pages, &buffer.journal)?;
     let Some(last) = ids.iter().next_back() else { return Ok(BufferLayer::new(buffer, 0)) };
     let bytes = pages.read(last)?;

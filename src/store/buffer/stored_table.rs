@@ -1,6 +1,7 @@
 //! A table in one state: its tree, overlaid by its sorted runs and the write buffer.
 
 use crate::store::buffer::cursor::BufferCursor;
+use crate::store::buffer::gaps::CursorGaps;
 use crate::store::buffer::journal::JournalEntry;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::registry::BufferRegistry;
@@ -123,7 +124,7 @@ impl StoredTable {
         if runs.iter().any(|run| run.removed.is_some()) && pages.view.state().reads().check_here().is_ok() {
             tree.count_skipped_in(BufferRegistry::of(&pages.view).run_waste.counter(self.number).clone());
         }
-        Ok(TableCursor { tree: Some(tree), buffered, peeked: Peeked::default() })
+        Ok(TableCursor { tree: Some(tree), buffered, ..TableCursor::default() })
     }
 }
 
@@ -191,6 +192,8 @@ pub(crate) struct TableCursor {
     tree: Option<TreeUnion>,
     buffered: Option<BufferCursor>,
     peeked: Peeked<Stored>,
+    /// None until the cursor meets a removed key.
+    gaps: Option<Box<CursorGaps>>,
 }
 
 impl TableCursor {
@@ -208,9 +211,29 @@ impl TableCursor {
         Ok(None)
     }
 
-    /// Like `next`, but also returns buffered keys that are removed or superseded, so that it never reads far ahead.
+    /// Like `next`, but also returns some of the buffered keys that are removed or superseded, so that it never reads far
+    /// ahead.
     #[inline]
     pub fn next_key(&mut self, end: RangeEnd, pages: &TxnSnapshot) -> NextKey {
+        let found = self.step(end, pages)?;
+        if let Some((key, None)) = &found {
+            self.pass_removed(end, key, pages)?;
+        } else if let Some((gaps, buffered)) = self.gaps.as_mut().zip(self.buffered.as_ref()) {
+            gaps.end_of_removed(pages, buffered);
+        }
+        Ok(found)
+    }
+
+    fn pass_removed(&mut self, end: RangeEnd, key: &SmallBytes, pages: &TxnSnapshot) -> Result<(), StoreError> {
+        let Some(buffered) = &self.buffered else { return Ok(()) };
+        match self.gaps.get_or_insert_default().pass_removed(pages, buffered, end, key) {
+            Some(edge) => self.cut_sources(end, &edge),
+            None => Ok(()),
+        }
+    }
+
+    #[inline]
+    fn step(&mut self, end: RangeEnd, pages: &TxnSnapshot) -> NextKey {
         let Some(tree) = &mut self.tree else { return Ok(None) };
         let of_tree = || tree.next(end, pages);
         let with_value = |entry: Option<SharedEntry>| Ok(entry.map(|(key, value)| (key, Some(value))));
@@ -233,6 +256,13 @@ impl TableCursor {
 
     /// Drops the entries below `key` (at the front) or from `key` on (at the back), without reading them.
     pub fn cut(&mut self, end: RangeEnd, key: &[u8]) -> Result<(), StoreError> {
+        if let Some(gaps) = &mut self.gaps {
+            gaps.skip();
+        }
+        self.cut_sources(end, key)
+    }
+
+    fn cut_sources(&mut self, end: RangeEnd, key: &[u8]) -> Result<(), StoreError> {
         self.peeked.cut(end, key);
         if let Some(buffered) = &mut self.buffered {
             buffered.cut(end, key);
@@ -247,11 +277,13 @@ impl TableCursor {
         pages: &TxnSnapshot,
         mut each: impl FnMut(&[u8], CellValue<'_>) -> Result<bool, StoreError>,
     ) -> Result<(), StoreError> {
-        if !self.peeked.is_empty() {
-            while let Some((key, value)) = self.next(RangeEnd::Front, pages)?
-                && each(&key, value.as_value())?
-            {}
-            return Ok(());
+        // Only `next` jumps over gaps, which are mostly at the front.
+        let mut may_be_in_gap = self.buffered.is_some();
+        while std::mem::take(&mut may_be_in_gap) || !self.peeked.is_empty() {
+            let Some((key, value)) = self.next(RangeEnd::Front, pages)? else { return Ok(()) };
+            if !each(&key, value.as_value())? {
+                return Ok(());
+            }
         }
         let Some(mut tree) = self.tree else { return Ok(()) };
         let Some(mut buffered) = self.buffered else { return tree.visit(pages, each) };

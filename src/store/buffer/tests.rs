@@ -1,5 +1,6 @@
 //! Tables with entries in the write buffer, against maps.
 
+mod carried;
 mod runs;
 
 use crate::store::background::merger::MergeDepth;

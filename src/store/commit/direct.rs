@@ -96,6 +96,13 @@ impl StoreCommitter {
         let Some(hiding) = self.prepare_journal(&mut state, set, run_id.is_some())? else {
             return Ok(CommitStep::NeedsMerge);
         };
+        // `prepare_journal` has read the journals if the commit changes a table.
+        let registry = state.journals.as_ref().map(|journals| journals.registry.clone());
+        let note_changes = |at| {
+            if let Some(registry) = &registry {
+                registry.direct_commits.note(set.changed_tables().map(|(_, entry, _)| entry.number), at);
+            }
+        };
         let tables = || set.used_tables().with(set.written_tables());
         let long = (set.len() > SHORT_COMMIT_KEYS_MAX)
             .then(|| Arc::new(LongCommit { tables: tables(), hiding: hiding.size() }));
@@ -131,7 +138,10 @@ impl StoreCommitter {
             has_staged = large.can_stage();
             set.apply((edit, large), &mut made, run_id)
         };
-        let (commit, mut written) = self.commit_direct(base, &set.seen, &mut apply, &mut append)?;
+        note_changes(Lsn::MAX);
+        let committed = self.commit_direct(base, &set.seen, &mut apply, &mut append);
+        note_changes(self.volume.appended());
+        let (commit, mut written) = committed?;
         let Some(mut state) = locked else { unreachable!("the append has kept the lock") };
         drop(long);
         if set.frees_space && !hiding.is_empty() || set.tables.values().any(|table| table.changes_its_entry()) {

@@ -33,7 +33,6 @@ mod buffered;
 pub(crate) mod conflicts;
 pub(crate) mod direct;
 pub(crate) mod large_edit;
-mod last_changes;
 mod removal;
 pub(crate) mod retries;
 mod stage;

@@ -38,7 +38,7 @@ pub(crate) struct OpenJournal {
 }
 
 pub(crate) struct Journals {
-    registry: Arc<BufferRegistry>,
+    pub registry: Arc<BufferRegistry>,
     /// The journals that wait for the merge, oldest first.
     pub closed: Vec<BufferLayer>,
     pub open: Option<OpenJournal>,
@@ -117,6 +117,7 @@ impl Journals {
     /// Closes the open journal, which leaves it to the merge.
     pub fn close(&mut self) {
         if let Some(open) = self.open.take() {
+            open.buffer.is_unmerged.store(false, Ordering::SeqCst);
             self.closed.push(BufferLayer::new(open.buffer, open.end.size.entries));
         }
     }
@@ -298,6 +299,7 @@ impl Journals {
         let mut edit = Edit::new(volume, mtr.again());
         let journal = catalog.make_journal(&mut edit, volume.appended(), limits)?;
         let buffer = self.registry.buffer(journal)?;
+        buffer.is_unmerged.store(true, Ordering::SeqCst);
         Ok((edit.finish(), OpenJournal { buffer, end: JournalEnd::new(journal.list), opened_at: clock::now() }))
     }
 
@@ -378,11 +380,13 @@ impl OpenJournal {
         // Lock the write buffer before appending the commit to the log. A reader whose view includes the commit then
         // waits until the buffer has the commit's entries.
         let mut filler = self.buffer.filler();
+        filler.begin_commit();
         let commit = mtr.append()?;
         if batch.size().entries > 1 {
             self.buffer.prefetch(batch.iter().map(|(entry, _)| entry));
         }
         assert!(batch.iter().all(|(entry, bytes)| filler.push(entry, bytes)), "the journal has room for the entries");
+        filler.end_commit(commit.lsn());
         self.end = end;
         Ok(commit)
     }

@@ -1,6 +1,7 @@
 //! Counts the entries of a table without reading it whole.
 
 use crate::base::lsn::PageId;
+use crate::store::buffer::carried;
 use crate::store::buffer::filters::LeafFilter;
 use crate::store::buffer::journal::JournalKind;
 use crate::store::buffer::registry::BufferRegistry;
@@ -158,7 +159,7 @@ fn of_stored(pages: &TxnSnapshot, table: StoredTable, keys: &ByteRange) -> Resul
     let with_buffer =
         |in_tree: u64| Ok(in_tree.saturating_add_signed(buffered_growth(pages, table, keys, || false)?.unwrap_or(0)));
     if *keys == ALL_KEYS {
-        pages.len_of(table.number, || with_buffer(of_tree(pages, table)?))
+        pages.len_of(table.number, || carried::len(pages, table, || with_buffer(of_tree(pages, table)?)))
     } else {
         with_buffer(of_leaves(pages, table.tree, keys)?)
     }

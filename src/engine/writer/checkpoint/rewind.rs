@@ -43,6 +43,7 @@ impl Rewind {
         if !owner.timeline.start_rewind(append.tail()) {
             return Err(HistoryError::Busy);
         }
+        owner.core.reads.note_break(append.tail());
         drop(append);
         Ok(Rewind { view, lsn, phase: RewindPhase::Drain, before: owner.timeline.end() })
     }

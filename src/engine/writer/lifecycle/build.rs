@@ -59,7 +59,8 @@ pub(crate) fn build(
             quorum.mark_possible_gap(slot, *gap);
         }
     }
-    let pages = Pages::new(reader, Some(log_buffer.clone()), options.cache_bytes, map);
+    let reads = Reads::new(Pages::new(reader, Some(log_buffer.clone()), options.cache_bytes, map));
+    reads.note_break(begin);
     let tickets = Arc::new(CommitTickets::new(begin));
     // A slot that took no part in the open gets a superblock when it rejoins.
     let Some(any) = superblocks.iter().flatten().next().cloned() else { unreachable!("four slots took part") };
@@ -107,7 +108,7 @@ pub(crate) fn build(
         keys: KeysAtOpen::new(&recovered.survey.key_store, sealer),
         follows_clean: recovered.clean,
         log_buffer,
-        reads: Arc::new(Reads::new(pages)),
+        reads: Arc::new(reads),
         tickets,
         pacer,
         next_page: manifest.next_page.max(used),

@@ -27,7 +27,12 @@ impl LastChanges {
 
     /// Whether `table` was changed after `than`. May be a false positive if the table's changes were forgotten.
     pub fn is_newer(&self, table: u32, than: Lsn) -> bool {
-        self.last.get(&table).copied().unwrap_or(self.forgotten) > than
+        self.last(table) > than
+    }
+
+    /// The last change of `table`, or a later LSN if its changes were forgotten.
+    pub fn last(&self, table: u32) -> Lsn {
+        self.last.get(&table).copied().unwrap_or(self.forgotten)
     }
 }
 
