@@ -280,7 +280,9 @@ fn child_main() {
     };
     std::thread::scope(|scope| {
         scope.spawn(watch);
-        let volume = Volume::create(Path::new(&at), &Options::default()).unwrap();
+        // A cache that may grow would raise the promise above all that this test can use.
+        let options = Options::default().cache_bytes(64 * MIB);
+        let volume = Volume::create(Path::new(&at), &options).unwrap();
         let mut pages = 1;
         while pages < all_pages {
             let mut mtr = volume.begin();
@@ -299,7 +301,7 @@ fn child_main() {
         };
         told("grown", &volume);
         volume.close().unwrap();
-        let volume = Volume::open(Path::new(&at), &Options::default()).unwrap();
+        let volume = Volume::open(Path::new(&at), &options).unwrap();
         told("opened", &volume);
         // Four threads patch and read pages at random, most of them uncached. Views are taken and dropped.
         let until = Instant::now() + Duration::from_secs(4);

@@ -22,6 +22,13 @@ pub fn limit() -> u64 {
     LIMIT.load(Ordering::Relaxed)
 }
 
+/// The bytes that the machine and the process's cgroups can still provide without swapping. It is 0 if they are not known,
+/// as under `ulimit -d` or `-v`.
+pub(crate) fn available() -> u64 {
+    let has_ulimit = [Resource::As, Resource::Data].into_iter().any(|resource| getrlimit(resource).current.is_some());
+    if has_ulimit { 0 } else { os::memory::available() }
+}
+
 /// A default size: `usual`, or one of `parts` parts of the limit if that is less. It is a number of whole MiB.
 pub fn share(usual: u64, parts: u64) -> u64 {
     share_of(limit(), usual, parts)

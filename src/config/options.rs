@@ -12,6 +12,7 @@ use crate::config::ranges::OutOfRange;
 use crate::error::OpenError;
 use crate::health::condition::Condition;
 use crate::health::event::{Action, Event};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,6 +44,8 @@ pub struct Options {
     /// A checkpoint writes all changed leaves if that takes no more than 1/`leaves_share` of `checkpoint_bytes`.
     pub(crate) leaves_share: u64,
     pub(crate) cache_bytes: u64,
+    /// The size to which the cache may grow while memory is free.
+    pub(crate) cache_bytes_max: u64,
     /// Pages that are overwritten unread are read after all, to check their records.
     #[cfg(feature = "sim")]
     pub(crate) checks_overwrites: bool,
@@ -141,6 +144,7 @@ impl Default for Options {
             reclaim_readers: 8,
             leaves_share: 64,
             cache_bytes: memory::share(64 << 20, 8),
+            cache_bytes_max: memory::share(VOLUME_BYTES_MAX, 8),
             #[cfg(feature = "sim")]
             checks_overwrites: false,
             write_buffer_bytes: None,
@@ -264,12 +268,19 @@ impl Options {
         self
     }
 
-    /// Memory for cached pages and nodes of the page table. A smaller value than 64 pages means 64 pages. The default is 64 MiB, or an eighth of
-    /// the process's memory limit if that is less. That limit is the lowest limit among the process's cgroup and its
-    /// ancestors, or the machine's memory. Each open volume takes its share.
+    /// Memory for cached pages and nodes of the page table. A smaller value than 64 pages means 64 pages.
+    ///
+    /// By default the cache takes up to an eighth of the process's memory limit. That limit is the lowest among the process's
+    /// cgroup and its ancestors, or the machine's memory. The cache grows beyond 64 MiB only while a quarter of the limit
+    /// stays available, so several volumes and processes share the free memory.
     pub fn cache_bytes(mut self, bytes: u64) -> Options {
         self.cache_bytes = bytes.min(VOLUME_BYTES_MAX);
+        self.cache_bytes_max = self.cache_bytes;
         self
+    }
+
+    pub(crate) fn cache_size(&self) -> RangeInclusive<u64> {
+        self.cache_bytes..=self.cache_bytes_max
     }
 
     /// Memory for the write buffer of tables, up to 2 GiB. The default is the size of the [cache](Options::cache_bytes), up

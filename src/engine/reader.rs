@@ -243,7 +243,7 @@ impl ReadOnlyVolume {
         let reader = recovered.survey.reader(dirs, &recovered.history);
         reader.source.set_read_last(SlotSet::ALL.minus(recovered.survey.ours()));
         let past = recovered.at(settled).0.past();
-        let reads = Arc::new(Reads::new(Pages::new(reader, None, options.cache_bytes, map)));
+        let reads = Arc::new(Reads::new(Pages::new(reader, None, options.cache_size(), map)));
         let epochs_told = options.epochs_told;
         Ok(ReadOnlyVolume {
             reads,

@@ -61,7 +61,9 @@ pub struct Context {
 
 impl Context {
     pub fn new(json: bool, threads: bool, allow_volatile: bool) -> Context {
-        let options = Options::default().io_uring(!threads).allow_volatile(allow_volatile);
+        // Most commands use each page once, so their cache does not grow.
+        let options = Options::default().cache_bytes(quorate::memory::share(64 << 20, 8));
+        let options = options.io_uring(!threads).allow_volatile(allow_volatile);
         Context {
             json,
             allow_volatile,

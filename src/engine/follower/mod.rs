@@ -81,7 +81,7 @@ impl Follower {
         let replay = Replay::new(GroupSource::new(survey.geometry, dirs), first);
         let shown = replay.state().clone();
         let first_index = shown.index.clone();
-        let pages = Pages::new(reader, None, options.cache_bytes, (*shown.index).clone());
+        let pages = Pages::new(reader, None, options.cache_size(), (*shown.index).clone());
         let follower = Follower {
             reads: Arc::new(Reads::new(pages)),
             claimable: survey.claimable(),

@@ -7,6 +7,7 @@ use crate::engine::format::patch::Patch;
 use crate::engine::format::record::{self, RecordFields, RecordKind};
 use crate::engine::log::board::Board;
 use crate::engine::log::buffer::LogBuffer;
+use crate::engine::page::cache_size::{CacheGrowth, CacheSize};
 use crate::engine::page::cached::{CachedPage, KnownChain};
 use crate::engine::page::entry_cache::EntryCache;
 use crate::engine::page::log_reader::{LogReader, NODE, OwnedRecord};
@@ -37,6 +38,7 @@ pub struct Pages {
     pub summaries: Summaries,
     /// The memory limit of `cache` and `summaries` together, in bytes.
     cache_max: AtomicU64,
+    growth: CacheGrowth,
     /// The number of bytes first read for an image: a little more than the longest recent image.
     image_len: AtomicU64,
     pub superseded: SupersededVersions,
@@ -125,9 +127,15 @@ const fn cache_bytes_min(page: u64) -> u64 {
 }
 
 impl Pages {
-    pub fn new(reader: LogReader, log_buffer: Option<Arc<LogBuffer>>, cache_bytes: u64, map: PageIndex) -> Pages {
+    pub fn new(
+        reader: LogReader,
+        log_buffer: Option<Arc<LogBuffer>>,
+        size: impl Into<CacheSize>,
+        map: PageIndex,
+    ) -> Pages {
         let page = u64::from(reader.page_size());
-        let cache_bytes = cache_bytes.max(cache_bytes_min(page));
+        let size = size.into();
+        let cache_bytes = size.min.max(cache_bytes_min(page));
         let options = OptionsBuilder::new()
             .shards(if cache_bytes >= 64 << 20 { 8 } else { 1 })
             .estimated_items_capacity((cache_bytes / page) as usize)
@@ -150,6 +158,7 @@ impl Pages {
             cache,
             summaries: Summaries::default(),
             cache_max: AtomicU64::new(cache_bytes),
+            growth: CacheGrowth::new(CacheSize { min: cache_bytes, ..size }),
             image_len: AtomicU64::new(page + IMAGE_OVERHEAD),
             superseded: SupersededVersions::default(),
             map: ArcSwap::from_pointee(map),
@@ -181,8 +190,19 @@ impl Pages {
         self.cache_max.load(Ordering::Relaxed)
     }
 
-    /// Changes the cache's memory limit, and evicts what exceeds it.
+    /// The highest memory limit that the cache may get, in bytes.
+    pub fn cache_ceiling(&self) -> u64 {
+        let CacheSize { min, max } = self.growth.size;
+        if min < max { max.max(self.cache_max()) } else { self.cache_max() }
+    }
+
+    /// Gives the cache a fixed memory limit, and evicts what exceeds it.
     pub fn resize_cache(&self, bytes: u64) {
+        self.growth.stop();
+        self.set_cache_max(bytes);
+    }
+
+    fn set_cache_max(&self, bytes: u64) {
         self.cache_max.store(bytes.max(cache_bytes_min(self.reader.page_size().into())), Ordering::Relaxed);
         self.share_memory();
     }
@@ -246,6 +266,9 @@ impl Pages {
 
     /// Caches a version of a page under the address of its record.
     pub fn keep(&self, lsn: Lsn, cached: CachedPage) {
+        if self.growth.is_due(cached.contents.memory()) {
+            self.set_cache_max(self.growth.check(self.cached_bytes(), self.cache_max()));
+        }
         self.cache.insert(lsn, cached);
     }
 

@@ -27,6 +27,7 @@
 //! A fork reads the pages that it has not written from its parent (`fork_base`).
 
 pub(crate) mod cache;
+pub(crate) mod cache_size;
 pub(crate) mod cached;
 pub(crate) mod digest;
 pub(crate) mod entry_cache;

@@ -249,7 +249,7 @@ impl StoredStates {
             reader.with_keys(&self.key_store(state.keyring())?).with_fallback(Some(BucketFallback::of(&self.log)));
         let mut manifest = Manifest::first(state.redo());
         let empty = crate::engine::recovery::redo::index_of(&manifest, &[], Lsn::MAX);
-        let reads = Arc::new(Reads::new(Pages::new(reader, None, self.options.cache_bytes, empty)));
+        let reads = Arc::new(Reads::new(Pages::new(reader, None, self.options.cache_size(), empty)));
         if !state.base.is_none() {
             manifest = decode_manifest(state.base, &reads.pages.record(PageId::ROOT, state.base, 16 << 10)?)?;
         }

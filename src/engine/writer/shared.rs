@@ -148,7 +148,7 @@ impl WriterCore {
         let layers = layers + map.root.pending.bytes();
         let used = self.log_buffer.ring.bytes() + self.reads.memory() + layers;
         let ring = (crate::engine::log::ring::FRAMES as u64 + 12) * format::FRAME;
-        let cache = self.reads.pages.cache_max();
+        let cache = self.reads.pages.cache_ceiling();
         // The overlay can use four times its configured size: once for each of its two layers, once for old page
         // versions that views need, and once for page table changes that are not yet in a leaf.
         let overlay = 4 * self.options.overlay_bytes;

@@ -6,10 +6,28 @@ use std::path::{Path, PathBuf};
 
 /// The bytes of the machine's memory, or the lowest limit of the process's cgroup and of those above it if that is less.
 pub fn limit() -> u64 {
-    let read = |path: &Path| std::fs::read(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     let system = rustix::system::sysinfo();
     let machine = u128::from(system.totalram) * u128::from(system.mem_unit);
-    u64::try_from(machine).unwrap_or(u64::MAX).min(of_cgroups(&read).unwrap_or(u64::MAX))
+    u64::try_from(machine).unwrap_or(u64::MAX).min(of_cgroups(&read, of_group).unwrap_or(u64::MAX))
+}
+
+/// The bytes that the machine and each of these cgroups can still provide without swapping.
+pub fn available() -> u64 {
+    let machine = read(Path::new("/proc/meminfo")).and_then(|text| field(&text, "MemAvailable:"));
+    machine.unwrap_or(0).saturating_mul(1024).min(of_cgroups(&read, available_in_group).unwrap_or(u64::MAX))
+}
+
+/// Gives the text of a file.
+type ReadText<'r> = &'r dyn Fn(&Path) -> Option<String>;
+
+fn read(path: &Path) -> Option<String> {
+    std::fs::read(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// The number after the word `name` at the start of a line.
+fn field(text: &str, name: &str) -> Option<u64> {
+    let mut lines = text.lines().map(str::split_whitespace);
+    lines.find_map(|mut words| if words.next()? == name { words.next()?.parse().ok() } else { None })
 }
 
 /// Keeps new threads from using up a small limit on address space or data (`ulimit -v` or `-d`). glibc gives each thread an
@@ -54,13 +72,13 @@ pub fn wipe_in_forked_children(map: &mut MmapMut) -> bool {
     !accepts(-1) && accepts(libc::MADV_WIPEONFORK)
 }
 
-/// The lowest limit in the mounted hierarchies of cgroups, of version 1 and 2. `read` gives the text of a file.
-fn of_cgroups(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
+/// The lowest figure of any group above the process, in the mounted hierarchies of cgroups of version 1 and 2.
+fn of_cgroups(read: ReadText<'_>, figure: fn(ReadText<'_>, &Path) -> Option<u64>) -> Option<u64> {
     let groups = read(Path::new("/proc/self/cgroup"))?;
     let table = read(Path::new("/proc/self/mountinfo"))?;
     let directories =
         mounts::parse(table.as_bytes()).flat_map(|mount| directories(&mount, &groups).unwrap_or_default());
-    directories.filter_map(|directory| of_group(read, &directory)).min()
+    directories.filter_map(|directory| figure(read, &directory)).min()
 }
 
 /// The directories of the process's group and of those above it, if the mount has groups with limits.
@@ -82,13 +100,24 @@ fn directories(mount: &MountEntry, groups: &str) -> Option<Vec<PathBuf>> {
 }
 
 /// The limit of one group. Above `memory.high` the kernel all but stops a process whose memory it cannot reclaim.
-fn of_group(read: &dyn Fn(&Path) -> Option<String>, directory: &Path) -> Option<u64> {
+fn of_group(read: ReadText<'_>, directory: &Path) -> Option<u64> {
     let own = ["memory.max", "memory.high", "memory.limit_in_bytes"].map(|name| read(&directory.join(name)));
     // Version 1 also tells the limit of groups that are out of sight.
     let statistics = read(&directory.join("memory.stat")).unwrap_or_default();
-    let inherited = statistics.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
-    let limits = own.iter().flatten().map(String::as_str).chain(inherited);
-    limits.filter_map(|text| text.trim().parse().ok()).min()
+    let limits = own.iter().flatten().filter_map(|text| text.trim().parse().ok());
+    limits.chain(field(&statistics, "hierarchical_memory_limit")).min()
+}
+
+/// A group's limit, less the memory that it uses other than for cached files.
+fn available_in_group(read: ReadText<'_>, directory: &Path) -> Option<u64> {
+    let limit = of_group(read, directory)?;
+    let text = |name| read(&directory.join(name));
+    let used = text("memory.current").or_else(|| text("memory.usage_in_bytes"));
+    let used: u64 = used.and_then(|text| text.trim().parse().ok()).unwrap_or(u64::MAX);
+    let statistics = text("memory.stat").unwrap_or_default();
+    // In version 1, only the totals include the groups below.
+    let cached = |name| field(&statistics, &format!("total_{name}")).or(field(&statistics, name)).unwrap_or(0);
+    Some(limit.saturating_sub(used.saturating_sub(cached("active_file") + cached("inactive_file"))))
 }
 
 /// The size of this thread's stack, if the system tells it.
@@ -136,8 +165,24 @@ mod tests {
             let read = |path: &Path| {
                 own.iter().chain(files).find(|file| path == Path::new(file.0)).map(|file| file.1.to_string())
             };
-            assert_eq!(of_cgroups(&read), limit, "{groups} {files:?}");
+            assert_eq!(of_cgroups(&read, of_group), limit, "{groups} {files:?}");
         }
-        assert_eq!(of_cgroups(&|_| None), None);
+        assert_eq!(of_cgroups(&|_| None, of_group), None);
+    }
+
+    #[test]
+    fn the_files_that_a_group_caches_count_as_available() {
+        let version_1 = "active_file 1\ntotal_active_file 20\ntotal_inactive_file 30\n";
+        let table: [(&[_], _); 4] = [
+            (&[("max", "100"), ("current", "90\n"), ("stat", "inactive_file 5\nactive_file 10\n")], Some(25)),
+            (&[("limit_in_bytes", "100"), ("usage_in_bytes", "90"), ("stat", version_1)], Some(60)),
+            (&[("max", "100")], Some(0)),
+            (&[("max", "max"), ("current", "90")], None),
+        ];
+        for (files, available) in table {
+            let read = |path: &Path| Some(files.iter().find(|file| path.extension().unwrap() == file.0)?.1.to_string());
+            assert_eq!(available_in_group(&read, Path::new("/")), available, "{files:?}");
+        }
+        assert!((1..=limit()).contains(&super::available()));
     }
 }

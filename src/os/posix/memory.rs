@@ -8,6 +8,11 @@ pub fn limit() -> u64 {
     u64::try_from(pages).map_or(u64::MAX, |pages| pages.saturating_mul(rustix::param::page_size() as u64))
 }
 
+/// POSIX does not tell how much of the kernel's cache could be reclaimed.
+pub fn available() -> u64 {
+    0
+}
+
 pub fn bound_arenas() {}
 
 pub fn prefer_huge_pages(_: &MmapMut) {}

@@ -59,7 +59,7 @@ pub(crate) fn build(
             quorum.mark_possible_gap(slot, *gap);
         }
     }
-    let reads = Reads::new(Pages::new(reader, Some(log_buffer.clone()), options.cache_bytes, map));
+    let reads = Reads::new(Pages::new(reader, Some(log_buffer.clone()), options.cache_size(), map));
     reads.note_break(begin);
     let tickets = Arc::new(CommitTickets::new(begin));
     // A slot that took no part in the open gets a superblock when it rejoins.
