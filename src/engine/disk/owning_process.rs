@@ -28,8 +28,11 @@ static MAPPING: AtomicPtr<MmapMut> = AtomicPtr::new(std::ptr::null_mut());
 impl OwningProcess {
     /// Identifies the current process as the one that opens a volume.
     pub fn new() -> OwningProcess {
-        let id = u64::from(std::process::id());
         let page = *PAGE.get_or_init(new_page);
+        if let Some(id @ 1..) = page.map(|page| page.load(Ordering::Relaxed)) {
+            return OwningProcess { id, page };
+        }
+        let id = u64::from(std::process::id());
         if let Some(page) = page {
             page.store(id, Ordering::Relaxed);
         }
