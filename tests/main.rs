@@ -61,6 +61,7 @@ mod own_writes;
 mod packing;
 mod panics;
 mod public_api;
+mod read_costs;
 mod readers;
 mod reclaim;
 #[cfg(feature = "sim")]

@@ -105,8 +105,16 @@ pub(crate) const fn merged_max(page_size: usize) -> usize {
     page_size / 8 * 3
 }
 
-/// The maximum number of pages that are prefetched in one batch.
+/// The number of pages that are prefetched in one batch, which even the smallest cache holds.
 pub(crate) const PREFETCH_MAX: usize = 16;
+
+/// The most bytes that a scan reads ahead.
+const READ_AHEAD_BYTES: u64 = 2 << 20;
+/// A scan reads ahead at most one of this many parts of the cache, because it may read many trees side by side.
+const READ_AHEAD_PARTS: u64 = 32;
+
+/// One of this many parts of the cache is a quarter of a shard.
+const JOINED_PARTS: u64 = 32;
 
 /// A read fails if a chain has more deltas than this. Writers limit chains to 32.
 pub(crate) const CHAIN_MAX: usize = 64;
@@ -194,6 +202,11 @@ impl Pages {
     pub fn cache_ceiling(&self) -> u64 {
         let CacheSize { min, max } = self.growth.size;
         if min < max { max.max(self.cache_max()) } else { self.cache_max() }
+    }
+
+    /// The most pages that a scan should prefetch at once.
+    pub fn read_ahead_max(&self) -> usize {
+        (READ_AHEAD_BYTES.min(self.cache_max() / READ_AHEAD_PARTS) >> self.reader.page_size().ilog2()) as usize
     }
 
     /// Gives the cache a fixed memory limit, and evicts what exceeds it.
@@ -286,6 +299,26 @@ impl Pages {
     /// Caches a node of the page table under the address of its record.
     pub fn keep_node(&self, lsn: Lsn, bytes: Bytes) {
         self.keep(lsn, CachedPage::image(Lsn::NONE, bytes, Lsn::NONE));
+    }
+
+    /// Caches bytes that a higher layer has joined from pages that never change. They belong to the record of one such page at
+    /// `lsn`, and are cached under the next address, at which no record can begin.
+    pub fn keep_joined(&self, lsn: Lsn, bytes: Bytes) {
+        self.keep_node(lsn + 1, bytes);
+    }
+
+    pub fn joined(&self, lsn: Lsn) -> Option<Bytes> {
+        Some(self.cache.get(&(lsn + 1))?.contents.into_bytes())
+    }
+
+    /// Removes the joined bytes of a record that is replaced.
+    pub fn take_joined(&self, lsn: Lsn) -> Option<Bytes> {
+        Some(self.cache.remove(&(lsn + 1))?.1.contents.into_bytes())
+    }
+
+    /// The most bytes that are cached in one piece.
+    pub fn joined_max(&self) -> u64 {
+        self.cache_max() / JOINED_PARTS
     }
 
     pub fn cached(&self, lsn: Lsn) -> Option<CachedPage> {
@@ -458,7 +491,7 @@ impl Pages {
     /// Caches pages with two rounds of reads: their newest records, and then the rest of their chains.
     pub fn prefetch(&self, heads: impl Iterator<Item = (PageId, PageHead)>) {
         let cold: Vec<_> = heads.filter(|(_, h)| !self.is_cached(h.lsn) && !self.is_in_buffer(h.lsn)).collect();
-        let read = |wanted: Vec<_>| wanted.chunks(PREFETCH_MAX).flat_map(|batch| self.reader.records(batch)).collect();
+        let read = |wanted: Vec<_>| if wanted.is_empty() { Vec::new() } else { self.reader.records(&wanted) };
         let mut ahead: Vec<_> = read(cold.iter().map(|(_, h)| (h.lsn, self.probable_len(h.depth.into()))).collect());
         ahead.extend(read(ahead.iter().flat_map(|(_, record)| self.below(&record.fields)).collect()));
         for (page, head) in cold {
@@ -740,7 +773,8 @@ mod tests {
             two.fold(ChainSteps::NONE, |steps, (depth, two)| steps.above(depth, two[1] - two[0]))
         };
         let named = steps([image, first, second, long]);
-        let (together, alone) = (vec![long, second, first, image], |at| vec![at]);
+        // The first two deltas share a request.
+        let (together, alone) = (vec![image, first, long], |at| vec![at]);
         // The long delta is read again, whole.
         assert_eq!(read(named, None), (vec![alone(head), together.clone(), alone(long)], vec![]));
         let (reads, bad) = read(named, Some(second));
@@ -749,7 +783,7 @@ mod tests {
         assert_eq!(read(ChainSteps::NONE, None), (one_by_one.to_vec(), vec![]));
         // Addresses that do not belong to the chain cost time and nothing else.
         let (reads, bad) = read(steps([image, first, second + 800, long]), None);
-        assert_eq!(reads[1], [long, second + 800, first, image]);
+        assert_eq!(reads[1], [image, first, long]);
         assert_eq!((reads.last(), bad), (Some(&alone(second)), vec![]));
     }
 }

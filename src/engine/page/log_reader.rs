@@ -13,6 +13,7 @@ use crate::engine::format::superblock::Geometry;
 use crate::engine::format::{group, pack, patch};
 use crate::engine::page::log_source::{LogLookup, LogPlace, LogSource, ReadFaults, rest_of_frame};
 use crate::engine::page::newest_freed;
+use crate::engine::page::requests::{self, ReadRequest};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::remote::fallback::BucketFallback;
 use crate::engine::seal::key_store::KeyStore;
@@ -104,6 +105,9 @@ impl ReadPart {
     }
 }
 
+/// The most requests that are in flight for one reader. They share a timeout, which a hard disk must meet too.
+const REQUESTS_MAX: usize = 32;
+
 /// The approximate length of a record that holds a node of the page table.
 pub const NODE: usize = page_table::FANOUT as usize * 8 + 128;
 
@@ -170,13 +174,21 @@ impl LogReader {
         // A record that is longer than its estimated length is read again in full.
         for _ in 0..2 {
             let mut longer = Vec::new();
-            lookup.read_expected(&left, &mut |i, bytes| {
-                let (lsn, asked) = left[i];
-                match record::claimed_len(bytes) {
-                    Some(len) if len as usize > asked => longer.push(range(lsn, len as usize)),
-                    _ => found.extend(self.check(bytes, lsn).ok().map(|record| (lsn, record))),
-                }
-            });
+            left.sort_unstable();
+            for requests in requests::join(&left, |at| lookup.expects_copies(at)).chunks(REQUESTS_MAX) {
+                let ranges = Vec::from_iter(requests.iter().map(|request| (request.from, request.len)));
+                lookup.read_expected(&ranges, &mut |i, bytes| {
+                    let ReadRequest { from, len: asked, records } = requests[i];
+                    for &(lsn, _) in records {
+                        let offset = (lsn - from) as usize;
+                        let bytes = bytes.get(offset..).unwrap_or_default();
+                        match record::claimed_len(bytes) {
+                            Some(len) if len as usize > asked - offset => longer.push(range(lsn, len as usize)),
+                            _ => found.extend(self.check(bytes, lsn).ok().map(|record| (lsn, record))),
+                        }
+                    }
+                });
+            }
             left = longer;
             if left.is_empty() {
                 break;

@@ -373,6 +373,11 @@ impl LogLookup<'_> {
         self.slots.slots().find_map(|slot| self.slots.header(slot, at)).map(|header| header.fragment_len() as u64)
     }
 
+    /// Whether the log at `at` is probably stored as full copies.
+    pub fn expects_copies(&self, at: Lsn) -> bool {
+        matches!(self.source.stripes.expected(at), ExpectedForm::Copies)
+    }
+
     /// Reads ranges in parallel, each from the one place where it is expected. Calls `f` with the index and the
     /// unverified bytes of each range that could be read.
     pub fn read_expected(&self, ranges: &[(Lsn, usize)], f: &mut dyn FnMut(usize, &[u8])) {

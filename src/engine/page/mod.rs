@@ -38,6 +38,7 @@ mod log_window;
 pub(crate) mod newest_freed;
 pub(crate) mod overlay;
 mod read_ahead;
+mod requests;
 mod stripes;
 pub(crate) mod summaries;
 pub(crate) mod superseded;

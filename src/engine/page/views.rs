@@ -355,8 +355,10 @@ impl ReadPoint {
 
     /// See [`View::prefetch`](crate::View::prefetch).
     pub fn prefetch(&self, pages: &[PageId]) {
-        for batch in pages.chunks(PREFETCH_MAX) {
-            self.0.reads.pages.prefetch(batch.iter().filter_map(|page| Some((*page, self.head(*page)?))));
+        let (Ok(map), own) = (self.map(), &self.0.reads.pages) else { return };
+        let head = |page: &PageId| Some((*page, own.head(&map, *page, || self.0.lsn).ok()??));
+        for batch in pages.chunks(own.read_ahead_max().max(PREFETCH_MAX)) {
+            own.prefetch(batch.iter().filter_map(head));
         }
         self.prefetch_inherited(pages);
     }

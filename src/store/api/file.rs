@@ -2,6 +2,7 @@
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::PageId;
+use crate::store::api::file_position::FilePosition;
 use crate::store::api::read::{ReadTable, ReadTxn};
 use crate::store::api::stats::TableStats;
 use crate::store::api::write::memory::FILE_BYTES;
@@ -15,7 +16,7 @@ use crate::store::catalog::old_files::{self, OldFile};
 use crate::store::error::StoreError;
 use crate::store::transaction::file_changes::FileChanges;
 use crate::store::tree::Stored;
-use crate::store::tree::blocks::{Blocks, pages_of};
+use crate::store::tree::blocks::{Blocks, batch_blocks, pages_of};
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::rescue::{self, OnLoss};
 use crate::store::types::{decode_key, decode_value, internal_key};
@@ -203,11 +204,19 @@ impl ReadTxn {
         let missing = || StoreError::NoSuchFile(path.into());
         let Some((names, contents)) = self.file_tables()? else {
             let file = old_files::find(self.snapshot(), path)?.ok_or_else(missing)?;
-            return Ok(ReadFile { pages: self.snapshot().clone(), bytes: FileBytes::Old(file), position: 0 });
+            return Ok(ReadFile {
+                pages: self.snapshot().clone(),
+                bytes: FileBytes::Old(file),
+                position: FilePosition::default(),
+            });
         };
         let number = find(&names, path)?.ok_or_else(missing)?;
         let stored = contents.reader.get_stored(&internal_key::<u64>(&number))?.ok_or_else(missing)?;
-        Ok(ReadFile { pages: contents.reader.pages.clone(), bytes: FileBytes::Blocks(blocks_of(stored)), position: 0 })
+        Ok(ReadFile {
+            pages: contents.reader.pages.clone(),
+            bytes: FileBytes::Blocks(blocks_of(stored)),
+            position: FilePosition::default(),
+        })
     }
 }
 
@@ -226,7 +235,7 @@ enum FileBytes {
 pub struct ReadFile {
     pages: TxnSnapshot,
     bytes: FileBytes,
-    position: u64,
+    position: FilePosition,
 }
 
 impl ReadFile {
@@ -240,7 +249,7 @@ impl ReadFile {
             Stored::Overflow { len, root } => (state(), FileBytes::Blocks(Blocks { len, root })),
             Stored::Staged(staged) => (TxnSnapshot::of_staged(staged.view()), FileBytes::Blocks(staged.blocks)),
         };
-        ReadFile { pages, bytes, position: 0 }
+        ReadFile { pages, bytes, position: FilePosition::default() }
     }
 
     /// The file's length in bytes.
@@ -287,18 +296,34 @@ impl ReadFile {
             FileBytes::Old(file) => file.read_at(&self.pages, offset, out),
         }
     }
+
+    /// Reads at a position, and ahead of it if earlier reads have led there. Returns the number of bytes and the new position.
+    pub(super) fn read_on(&self, mut from: FilePosition, out: &mut [u8]) -> Result<(usize, FilePosition), StoreError> {
+        if let FileBytes::Blocks(blocks) = self.bytes {
+            let size = self.pages.page_size() as u64;
+            let ahead = from.blocks_ahead(out.len(), size, batch_blocks(&self.pages));
+            // A map page that cannot be read fails only the reads that need it.
+            drop(blocks.prefetch(&self.pages, ahead.start..ahead.end.min(blocks.len.div_ceil(size))));
+        }
+        let read = self.read_at(from.at, out)?;
+        from.at += read as u64;
+        Ok((read, from))
+    }
 }
 
 impl std::fmt::Debug for ReadFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ReadFile").field("len", &self.len()).field("position", &self.position).finish_non_exhaustive()
+        f.debug_struct("ReadFile")
+            .field("len", &self.len())
+            .field("position", &self.position.at)
+            .finish_non_exhaustive()
     }
 }
 
 impl io::Read for ReadFile {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let read = self.read_at(self.position, out)?;
-        self.position += read as u64;
+        let read;
+        (read, self.position) = self.read_on(self.position, out)?;
         Ok(read)
     }
 }
@@ -315,8 +340,7 @@ pub(super) fn seek_position(position: u64, len: u64, to: SeekFrom) -> io::Result
 
 impl io::Seek for ReadFile {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
-        self.position = seek_position(self.position, self.len(), to)?;
-        Ok(self.position)
+        Ok(self.position.move_to(seek_position(self.position.at, self.len(), to)?))
     }
 }
 

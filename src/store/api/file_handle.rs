@@ -2,6 +2,7 @@
 
 use crate::store::api::Store;
 use crate::store::api::file::{ReadFile, SHORT_FILE_BYTES, seek_position};
+use crate::store::api::file_position::FilePosition;
 use crate::store::api::ticket::Commit;
 use crate::store::api::write::WriteTxn;
 use crate::store::buffer::snapshot::TxnSnapshot;
@@ -47,7 +48,7 @@ const RESERVATION_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct File {
     pub(super) store: Store,
     pub(super) number: u64,
-    position: u64,
+    position: FilePosition,
     /// Identifies this handle, so that the store can tell through which handle redb has the file open.
     #[cfg(feature = "redb")]
     pub(super) identity: std::sync::Arc<()>,
@@ -63,7 +64,7 @@ impl Store {
         Ok(File {
             store: self.clone(),
             number,
-            position: 0,
+            position: FilePosition::default(),
             #[cfg(feature = "redb")]
             identity: Default::default(),
         })
@@ -182,14 +183,17 @@ impl File {
 
 impl std::fmt::Debug for File {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("File").field("number", &self.number).field("position", &self.position).finish_non_exhaustive()
+        f.debug_struct("File")
+            .field("number", &self.number)
+            .field("position", &self.position.at)
+            .finish_non_exhaustive()
     }
 }
 
 impl io::Read for File {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let read = self.read_at(self.position, out)?;
-        self.position += read as u64;
+        let read;
+        (read, self.position) = self.newest()?.read_on(self.position, out)?;
         Ok(read)
     }
 }
@@ -197,8 +201,8 @@ impl io::Read for File {
 impl io::Write for File {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let bytes = &bytes[..bytes.len().min(WRITE_MAX)];
-        drop(self.write_at(self.position, bytes)?);
-        self.position += bytes.len() as u64;
+        drop(self.write_at(self.position.at, bytes)?);
+        self.position.move_to(self.position.at + bytes.len() as u64);
         Ok(bytes.len())
     }
 
@@ -211,7 +215,6 @@ impl io::Write for File {
 impl io::Seek for File {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         let len = if let SeekFrom::End(_) = to { self.len()? } else { 0 };
-        self.position = seek_position(self.position, len, to)?;
-        Ok(self.position)
+        Ok(self.position.move_to(seek_position(self.position.at, len, to)?))
     }
 }

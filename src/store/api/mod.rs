@@ -6,6 +6,7 @@ mod edge_case_tests;
 pub(crate) mod file;
 pub(crate) mod file_handle;
 mod file_numbers;
+mod file_position;
 mod forks;
 #[cfg(test)]
 mod large_tests;

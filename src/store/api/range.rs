@@ -2,7 +2,9 @@
 
 use crate::store::api::read::{Held, HeldEntry, ReadTable};
 use crate::store::api::reader::TableReader;
-use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
+use crate::store::buffer::long_values::value_bytes;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::buffer::stored_table::StoredTable;
 use crate::store::collections::ranges::{ByteRange, RangeEnd};
 use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
@@ -23,6 +25,7 @@ type EntryVisitor<'e> = &'e mut dyn FnMut(&[u8], &[u8]) -> Result<bool, StoreErr
 /// An iterator without its types. It yields nothing after an error, which would otherwise repeat forever.
 struct EntryCursor {
     pages: TxnSnapshot,
+    table: Option<StoredTable>,
     /// The transaction's changes when the cursor was created.
     changes: Option<Arc<TableChanges>>,
     entries: TxnCursor,
@@ -34,11 +37,12 @@ impl EntryCursor {
     fn new(table: &TableReader, keys: Result<ByteRange, EncodeError>) -> EntryCursor {
         let changes = table.current();
         let new = |keys| TxnCursor::new(table.stored, &table.pages, changes.as_deref(), keys);
-        let (entries, error) = match keys.map_err(StoreError::from).and_then(new) {
+        let (mut entries, error) = match keys.map_err(StoreError::from).and_then(new) {
             Ok(entries) => (entries, None),
             Err(e) => (TxnCursor::default(), Some(e.into())),
         };
-        EntryCursor { pages: table.pages.clone(), changes, entries, error }
+        entries.set_reads_values(true);
+        EntryCursor { pages: table.pages.clone(), table: table.stored, changes, entries, error }
     }
 
     /// Ends the iteration.
@@ -61,7 +65,7 @@ impl EntryCursor {
     }
 
     fn entry(&mut self, end: RangeEnd) -> Result<Option<(SmallBytes, Bytes)>, StoreError> {
-        self.step(end)?.map(|(key, value)| Ok((key, fetch(&self.pages, value)?))).transpose()
+        self.step(end)?.map(|(key, value)| Ok((key, value_bytes(&self.pages, self.table, value)?))).transpose()
     }
 
     fn key(&mut self, end: RangeEnd) -> Result<Option<SmallBytes>, StoreError> {
@@ -79,7 +83,9 @@ impl EntryCursor {
         {
             return self.entries.visit_unchanged(&self.pages, |key, value| match value {
                 CellValue::Inline(value) => each(key, value),
-                CellValue::Overflow { len, root } => each(key, &fetch(&self.pages, Stored::Overflow { len, root })?),
+                CellValue::Overflow { len, root } => {
+                    each(key, &value_bytes(&self.pages, self.table, Stored::Overflow { len, root })?)
+                }
             });
         }
         while let Some((key, value)) = self.entry(RangeEnd::Front)?
@@ -112,7 +118,8 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     }
 
     /// Iterates over the keys only. Long values are not read.
-    pub fn keys(self) -> RangeKeys<'t, K, V> {
+    pub fn keys(mut self) -> RangeKeys<'t, K, V> {
+        self.cursor.entries.set_reads_values(false);
         RangeKeys(self)
     }
 
@@ -161,6 +168,10 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     #[inline]
     pub(super) fn entry(&mut self, end: RangeEnd) -> Option<Result<HeldEntry<K, V>, StoreError>> {
         let hold = |(key, value)| Ok((Held::of_key(key)?, Held::of_bytes(value)?));
+        // Passing an entry up through all cursors takes longer than finding it.
+        if let Some(entry) = self.cursor.entries.only_tree().and_then(|tree| tree.next_in_leaf(end)) {
+            return self.checked(Some(hold(entry)));
+        }
         let entry = self.cursor.entry(end).transpose().map(|entry| entry.and_then(hold));
         self.checked(entry)
     }

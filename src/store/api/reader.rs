@@ -1,7 +1,8 @@
 //! The part of a table's handle that reads, and does not depend on the table's types. Programs need not compile it.
 
 use crate::base::locks::{Mutex, MutexGuard};
-use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
+use crate::store::buffer::long_values::value_bytes;
+use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::stored_table::StoredTable;
 use crate::store::collections::ranges::{ALL_KEYS, RangeEnd};
 use crate::store::error::StoreError;
@@ -88,7 +89,7 @@ impl TableReader {
     }
 
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        self.get_stored(key)?.map(|value| fetch(&self.pages, value)).transpose()
+        self.get_stored(key)?.map(|value| value_bytes(&self.pages, self.stored, value)).transpose()
     }
 
     pub fn contains(&self, key: &[u8]) -> Result<bool, StoreError> {

@@ -47,6 +47,7 @@ pub(crate) mod holders;
 pub(crate) mod index;
 pub(crate) mod journal;
 pub(crate) mod layers;
+pub(crate) mod long_values;
 pub(crate) mod pace;
 pub(crate) mod registry;
 pub(crate) mod run_filters;

@@ -276,6 +276,14 @@ impl ReadPages for TxnSnapshot {
         self.view.prefetch(pages);
     }
 
+    fn read_ahead_max(&self) -> usize {
+        self.view.state().reads().pages.read_ahead_max()
+    }
+
+    fn has_value(&self, root: PageId) -> bool {
+        self.view.state().head(root).is_some_and(|head| self.view.state().reads().pages.joined(head.lsn).is_some())
+    }
+
     fn kept_branch(&self, page: PageId) -> Option<&Bytes> {
         let (kept, bytes) = self.branches.get()?[place(page)].get()?;
         (*kept == page).then_some(bytes)

@@ -14,7 +14,7 @@ use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
 use crate::store::tree::node::{CellValue, Node};
 use crate::store::tree::pages::ReadPages;
-use crate::store::tree::range::SharedEntry;
+use crate::store::tree::range::{SharedEntry, TreeCursor};
 use crate::store::tree::union::TreeUnion;
 use crate::store::tree::{Stored, Tree};
 use bytes::Bytes;
@@ -197,6 +197,15 @@ pub(crate) struct TableCursor {
 }
 
 impl TableCursor {
+    /// The cursor of the table's tree, if no entry comes from elsewhere.
+    #[inline]
+    pub fn only_tree(&mut self) -> Option<&mut TreeCursor> {
+        match (&mut self.tree, &self.buffered) {
+            (Some(TreeUnion::One(tree)), None) => Some(tree),
+            _ => None,
+        }
+    }
+
     /// Takes the next entry from one end.
     #[inline]
     pub fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot) -> NextEntry {
@@ -260,6 +269,13 @@ impl TableCursor {
             gaps.skip();
         }
         self.cut_sources(end, key)
+    }
+
+    /// See [`TreeCursor::reads_values`].
+    pub fn set_reads_values(&mut self, is_on: bool) {
+        if let Some(tree) = &mut self.tree {
+            tree.set_reads_values(is_on);
+        }
     }
 
     fn cut_sources(&mut self, end: RangeEnd, key: &[u8]) -> Result<(), StoreError> {

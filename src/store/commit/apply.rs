@@ -174,6 +174,7 @@ impl<'e> TableEdit<'e> {
         match value {
             Stored::Inline(bytes) if bytes.len() > node::inline_max(self.pages.page_size(), key.len()) => {
                 let mut blocks = Blocks::EMPTY;
+                self.pages.log_images();
                 blocks.write_at(self.pages, 0, bytes)?;
                 cell = CellValue::Overflow { len: blocks.len, root: blocks.root };
             }

@@ -9,6 +9,7 @@ use crate::store::transaction::changes::TableChanges;
 use crate::store::transaction::reads::{SharedSpan, TableReads};
 use crate::store::tree::Stored;
 use crate::store::tree::node::CellValue;
+use crate::store::tree::range::TreeCursor;
 use crate::store::tree::union::TreeUnion;
 
 /// Once a cursor has skipped this many removed keys in a row, the transaction remembers their range. Later cursors jump
@@ -122,6 +123,17 @@ impl TxnCursor {
     /// wrote came first.
     pub fn has_peeked(&self) -> bool {
         !self.stored.peeked.is_empty()
+    }
+
+    /// See [`TableCursor::only_tree`]. None in a write transaction.
+    #[inline]
+    pub fn only_tree(&mut self) -> Option<&mut TreeCursor> {
+        if self.span.is_none() { self.stored.cursor.only_tree() } else { None }
+    }
+
+    /// Sets whether the caller reads the long values, so that they are read ahead.
+    pub fn set_reads_values(&mut self, is_on: bool) {
+        self.stored.cursor.set_reads_values(is_on);
     }
 
     /// Leaves out all entries below the key. They do not count as read.

@@ -318,6 +318,7 @@ impl StagedPages {
 
     /// Lists the new pages of an edit, and appends it as an MTR. After an error the set is unchanged.
     fn append_edit(&mut self, mut edit: Edit) -> Result<(), StoreError> {
+        edit.log_images();
         let before = (self.last, self.used);
         let (new, _) = edit.new_and_changed();
         let listed = new.into_iter().try_for_each(|page| self.add_to_list(&mut edit, page));

@@ -11,7 +11,7 @@ use crate::store::tree::pages::{PagesMut, ReadPages};
 use bytes::Bytes;
 use std::ops::Range;
 
-/// The number of blocks that are read at once. Even the smallest cache holds that many.
+/// The least number of blocks that are read at once. Even the smallest cache holds that many.
 pub(crate) const READ_BATCH_BLOCKS: u64 = 16;
 
 /// The page id that stands for a hole. Page 0 is never a block.
@@ -94,6 +94,32 @@ pub(crate) fn read_blocks(
     Ok(len)
 }
 
+/// The number of blocks that are read at once.
+pub(crate) fn batch_blocks(pages: &impl ReadPages) -> u64 {
+    READ_BATCH_BLOCKS.max(pages.read_ahead_max() as u64)
+}
+
+/// Prefetches as many of these values as may be read ahead at once, and returns their number.
+pub(super) fn prefetch_values(pages: &impl ReadPages, values: impl Iterator<Item = Blocks>) -> usize {
+    let (size, mut left) = (pages.page_size(), pages.read_ahead_max() as u64);
+    let fits = |value: &Blocks| left.checked_sub(pages_of(size, value.len)).map(|rest| left = rest).is_some();
+    let mut values = Vec::from_iter(values.take_while(fits));
+    let count = values.len();
+    values.retain(|value| !pages.has_value(value.root));
+    pages.prefetch(&Vec::from_iter(values.iter().map(|value| value.root).filter(|root| *root != HOLE)));
+    // The read of a value reports a map that cannot be read.
+    let mapped = values.iter().filter(|value| value.len > size as u64);
+    let blocks = mapped.flat_map(|value| value.ids(pages, 0..value.len.div_ceil(size as u64)).unwrap_or_default());
+    prefetch_ids(pages, &Vec::from_iter(blocks));
+    count
+}
+
+fn prefetch_ids(pages: &impl ReadPages, ids: &[PageId]) {
+    if ids.len() > 1 {
+        pages.prefetch(&Vec::from_iter(ids.iter().copied().filter(|id| *id != HOLE)));
+    }
+}
+
 impl Blocks {
     pub const EMPTY: Blocks = Blocks { len: 0, root: HOLE };
 
@@ -104,23 +130,45 @@ impl Blocks {
 
     /// Returns the page that stores a block of the file or value, or None if the block is a hole.
     pub fn page(self, pages: &impl ReadPages, block: u64) -> Result<Option<PageId>, StoreError> {
+        Ok(Some(self.above(pages, block, 0)?).filter(|id| *id != HOLE))
+    }
+
+    /// The page at level `lowest` on the path to a block, or a hole.
+    fn above(self, pages: &impl ReadPages, block: u64, lowest: u32) -> Result<PageId, StoreError> {
         let size = pages.page_size();
         let mut id = self.root;
         let mut level = levels(size, self.len);
-        while id != HOLE && level > 0 {
+        while id != HOLE && level > lowest {
             level -= 1;
             id = id_at(&pages.read(id)?, block / blocks_below(size, level) % fanout(size));
         }
-        Ok((id != HOLE).then_some(id))
+        Ok(id)
+    }
+
+    /// The page or hole of each of these blocks. Reads each of their map pages once.
+    pub fn ids(self, pages: &impl ReadPages, blocks: Range<u64>) -> Result<Vec<PageId>, StoreError> {
+        let fanout = fanout(pages.page_size());
+        if self.len <= pages.page_size() as u64 {
+            return Ok(blocks.map(|_| self.root).collect());
+        }
+        let mut map = Bytes::new();
+        let id = |block: u64| {
+            if block == blocks.start || block.is_multiple_of(fanout) {
+                let page = self.above(pages, block, 1)?;
+                map = if page == HOLE { Bytes::new() } else { pages.read(page)? };
+            }
+            Ok(id_at(&map, block % fanout))
+        };
+        blocks.clone().map(id).collect()
     }
 
     /// Reads from `offset` on, and returns the number of bytes read.
     pub fn read_at(self, pages: &impl ReadPages, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
-        let size = pages.page_size() as u64;
+        let (size, batch) = (pages.page_size() as u64, batch_blocks(pages));
         let end = offset.saturating_add(out.len() as u64).min(self.len);
         read_blocks(pages.page_size(), self.len, offset, out, |block| {
-            if (block - offset / size).is_multiple_of(READ_BATCH_BLOCKS) {
-                self.prefetch(pages, block..end.div_ceil(size).min(block + READ_BATCH_BLOCKS))?;
+            if (block - offset / size).is_multiple_of(batch) {
+                self.prefetch(pages, block..end.div_ceil(size).min(block + batch))?;
             }
             self.block(pages, block)
         })
@@ -134,8 +182,7 @@ impl Blocks {
     /// Brings blocks into the cache, with reads that are in flight at the same time.
     pub fn prefetch(self, pages: &impl ReadPages, blocks: Range<u64>) -> Result<(), StoreError> {
         if blocks.start + 1 < blocks.end {
-            let ids: Result<Vec<_>, _> = blocks.filter_map(|block| self.page(pages, block).transpose()).collect();
-            pages.prefetch(&ids?);
+            prefetch_ids(pages, &self.ids(pages, blocks)?);
         }
         Ok(())
     }
@@ -154,10 +201,15 @@ impl Blocks {
             _ => return Err(StoreError::NoMemory { len: self.len }),
         };
         while bytes.len() < len {
-            let part = (len - bytes.len()).min(size as usize);
-            match self.page(pages, bytes.len() as u64 / size)? {
-                Some(page) => bytes.extend_from_slice(&pages.read(page)?[..part]),
-                None => bytes.resize(bytes.len() + part, 0),
+            let first = bytes.len() as u64 / size;
+            let ids = self.ids(pages, first..self.len.div_ceil(size).min(first + batch_blocks(pages)))?;
+            prefetch_ids(pages, &ids);
+            for id in ids {
+                let part = (len - bytes.len()).min(size as usize);
+                match id {
+                    HOLE => bytes.resize(bytes.len() + part, 0),
+                    page => bytes.extend_from_slice(&pages.read(page)?[..part]),
+                }
             }
         }
         Ok(bytes.into())

@@ -28,8 +28,8 @@ pub(crate) struct Edit {
     /// The keys that this edit changes in the internal tables for files, so that transactions that have read those keys
     /// get a conflict.
     pub written: WrittenKeys,
-    /// Whether this edit belongs to a merge. If so, new pages are logged as images, so that they enter the cache.
-    is_merge: bool,
+    /// See [`Edit::log_images`].
+    logs_images: bool,
 }
 
 enum PageChange {
@@ -67,15 +67,22 @@ impl Edit {
             is_staging: false,
             must_free: false,
             written: WrittenKeys::default(),
-            is_merge: false,
+            logs_images: false,
         }
     }
 
     /// An edit for a merge, which rewrites many leaves.
     pub fn of_merge(volume: &Volume, mut mtr: Mtr) -> Edit {
-        mtr.hands_over_images();
         mtr.uses_reserve(ReserveUse::IfFreeingMuch);
-        Edit { is_merge: true, ..Edit::new(volume, mtr) }
+        let mut edit = Edit::new(volume, mtr);
+        edit.log_images();
+        edit
+    }
+
+    /// Logs new pages as images, and not as patches of zeros. They then enter the cache, and take one read when they are cold.
+    pub fn log_images(&mut self) {
+        self.mtr.hands_over_images();
+        self.logs_images = true;
     }
 
     /// An edit whose new pages are written ahead of its commit.
@@ -124,7 +131,7 @@ impl Edit {
 
     /// Gives a page new contents, which are logged as an image. So none of its earlier records stays live.
     pub fn replace(&mut self, page: PageId, image: Vec<u8>) {
-        assert!(self.is_merge, "other edits log a new page as a patch of zeros");
+        assert!(self.logs_images, "other edits log a new page as a patch of zeros");
         self.changed.insert(page, PageChange::New(Arc::new(image)));
     }
 
@@ -175,10 +182,10 @@ impl Edit {
 
     /// Logs all changes in the edit's MTR, and returns that MTR.
     pub fn finish(self) -> Mtr {
-        let Edit { mut mtr, changed, is_merge, .. } = self;
+        let Edit { mut mtr, changed, logs_images, .. } = self;
         for (page, changed) in changed {
             match changed {
-                PageChange::New(now) if is_merge => drop(mtr.put(page, Bytes::from_owner(SharedPage(now)))),
+                PageChange::New(now) if logs_images => drop(mtr.put(page, Bytes::from_owner(SharedPage(now)))),
                 PageChange::New(now) => log(&mut mtr, page, zeros(now.len()), None, now),
                 PageChange::Old { before, now } => log(&mut mtr, page, &before, Some(before.lsn()), now),
                 PageChange::Unread { offset, bytes, is_last } => mtr.overwrite(page, offset, bytes, is_last),

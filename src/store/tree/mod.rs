@@ -40,6 +40,7 @@ pub(crate) mod pages;
 pub(crate) mod range;
 mod relocate;
 pub(crate) mod rescue;
+mod scan_ahead;
 pub(crate) mod staged_value;
 #[cfg(test)]
 mod tests;

@@ -29,6 +29,16 @@ pub(crate) trait ReadPages {
     /// Hints that these pages will be read soon.
     fn prefetch(&self, _pages: &[PageId]) {}
 
+    /// The most pages that a scan should prefetch at once.
+    fn read_ahead_max(&self) -> usize {
+        0
+    }
+
+    /// Whether a long value can be read without its pages, because it is cached in one piece.
+    fn has_value(&self, _root: PageId) -> bool {
+        false
+    }
+
     /// The cached copy of a tree's branch page, if [`ReadPages::keep_branch`] has kept one.
     fn kept_branch(&self, _page: PageId) -> Option<&Bytes> {
         None

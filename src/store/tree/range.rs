@@ -2,10 +2,13 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::PageId;
+use crate::store::collections::ranges::RangeEnd;
 use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
+use crate::store::tree::blocks::{self, Blocks};
 use crate::store::tree::node::{CellValue, Node, OUT_OF_ORDER};
 use crate::store::tree::pages::ReadPages;
+use crate::store::tree::scan_ahead::ScanAhead;
 use crate::store::tree::{Stored, Tree, open};
 use bytes::Bytes;
 use std::ops::Bound;
@@ -47,6 +50,10 @@ pub(crate) struct TreeCursor {
     /// The upper bound, or None for the end of the tree.
     to: Option<KeyBoundary>,
     leaf: Option<Leaf>,
+    /// Whether the caller reads the long values, so that they are read ahead like the leaves.
+    pub reads_values: bool,
+    leaves: ScanAhead,
+    values: ScanAhead,
 }
 
 /// A leaf, with the part of its entries that lies within the cursor's range.
@@ -73,7 +80,8 @@ pub(crate) type SharedEntry = (SmallBytes, Stored);
 impl TreeCursor {
     pub fn new(tree: Tree, from: Bound<&[u8]>, to: Bound<&[u8]>) -> TreeCursor {
         let (from, to) = KeyBoundary::range(from, to);
-        TreeCursor { tree, from, to, leaf: None }
+        let (leaves, values) = Default::default();
+        TreeCursor { tree, from, to, leaf: None, reads_values: false, leaves, values }
     }
 
     /// Returns the next entry from the front of the cursor's range.
@@ -83,13 +91,30 @@ impl TreeCursor {
                 && leaf.forward
                 && leaf.from < leaf.to
             {
+                let entry = leaf.read(leaf.from)?;
+                if self.reads_values && matches!(entry.1, Stored::Overflow { .. }) {
+                    leaf.read_values_ahead(pages, &mut self.values);
+                }
                 leaf.from += 1;
-                return leaf.read(leaf.from - 1).map(Some);
+                return Ok(Some(entry));
             }
             if !self.find_next(pages)? {
                 return Ok(None);
             }
         }
+    }
+
+    /// Takes the next entry from one end if it is in the current leaf, and has its value there. Otherwise the caller must ask
+    /// `next` or `next_back`.
+    #[inline]
+    pub fn next_in_leaf(&mut self, end: RangeEnd) -> Option<(SmallBytes, Bytes)> {
+        let leaf = self.leaf.as_mut().filter(|leaf| leaf.forward == (end == RangeEnd::Front))?;
+        let mut left = leaf.from..leaf.to;
+        let entry = Node::open(&leaf.bytes).ok()?.entry(end.next(&mut left)?).ok()?;
+        let CellValue::Inline(value) = entry.value else { return None };
+        (leaf.from, leaf.to) = (left.start, left.end);
+        let value = leaf.bytes.slice_ref(value);
+        Some((SmallBytes::joined(entry.prefix, entry.rest, &leaf.bytes), value))
     }
 
     /// Calls `each` with the cursor's remaining entries, in order, until it returns false. Values are borrowed from
@@ -109,6 +134,9 @@ impl TreeCursor {
             prefix.clone_into(&mut key);
             while leaf.from < leaf.to {
                 let entry = node.entry(leaf.from).map_err(|damage| damage.at(leaf.page))?;
+                if self.reads_values && matches!(entry.value, CellValue::Overflow { .. }) {
+                    leaf.read_values_ahead(pages, &mut self.values);
+                }
                 leaf.from += 1;
                 key.truncate(prefix.len());
                 key.extend_from_slice(entry.rest);
@@ -137,9 +165,7 @@ impl TreeCursor {
         let mut is_next = false;
         loop {
             if self.leaf.as_ref().is_none_or(|leaf| !leaf.forward) {
-                self.move_boundary()?;
-                let leaf = self.tree.leaf(pages, &self.from, self.to.as_ref(), true)?;
-                self.leaf = Some(Leaf { is_next, ..leaf });
+                self.leaf = Some(self.load(pages, true, is_next)?);
             }
             let Some(leaf) = &mut self.leaf else { return Ok(false) };
             if leaf.from < leaf.to {
@@ -159,15 +185,18 @@ impl TreeCursor {
         let mut is_next = false;
         loop {
             if self.leaf.as_ref().is_none_or(|leaf| leaf.forward) {
-                self.move_boundary()?;
-                let leaf = self.tree.leaf(pages, &self.from, self.to.as_ref(), false)?;
+                let leaf = self.load(pages, false, is_next)?;
                 seeded_bug!(LeafEndMissed: leaf = Leaf { to: leaf.to - usize::from(is_next), ..leaf });
-                self.leaf = Some(Leaf { is_next, ..leaf });
+                self.leaf = Some(leaf);
             }
             let Some(leaf) = &mut self.leaf else { return Ok(None) };
             if leaf.from < leaf.to {
+                let entry = leaf.read(leaf.to - 1)?;
+                if self.reads_values && matches!(entry.1, Stored::Overflow { .. }) {
+                    leaf.read_values_ahead(pages, &mut self.values);
+                }
                 leaf.to -= 1;
-                return leaf.read(leaf.to).map(Some);
+                return Ok(Some(entry));
             }
             let Some(border) = leaf.border.take() else { return Ok(None) };
             if self.from >= border {
@@ -176,6 +205,18 @@ impl TreeCursor {
             self.to = Some(border);
             (self.leaf, is_next) = (None, true);
         }
+    }
+
+    /// Reads the leaf at one end of the remaining range. `is_next` tells that the cursor has just left its neighbor.
+    fn load(&mut self, pages: &impl ReadPages, forward: bool, is_next: bool) -> Result<Leaf, StoreError> {
+        self.move_boundary()?;
+        let TreeCursor { tree, from, to, leaves, .. } = self;
+        if is_next {
+            leaves.step(pages.read_ahead_max(), |count| tree.prefetch_leaves(pages, from, to.as_ref(), forward, count));
+        } else {
+            (self.leaves, self.values) = Default::default();
+        }
+        Ok(Leaf { is_next, ..self.tree.leaf(pages, &self.from, self.to.as_ref(), forward)? })
     }
 
     /// Moves the cursor's bound past the last entry that was returned.
@@ -235,6 +276,20 @@ impl Leaf {
         }
     }
 
+    /// Goes on to the long value of the next entry, and prefetches it with some later ones if that is due.
+    fn read_values_ahead(&self, pages: &impl ReadPages, scan: &mut ScanAhead) {
+        let end = if self.forward { RangeEnd::Front } else { RangeEnd::Back };
+        scan.step(pages.read_ahead_max(), |count| {
+            let (mut left, node) = (self.from..self.to, Node::open(&self.bytes).ok());
+            let entries = std::iter::from_fn(|| node.as_ref()?.entry(end.next(&mut left)?).ok());
+            let values = entries.filter_map(|entry| match entry.value {
+                CellValue::Overflow { len, root } => Some(Blocks { len, root }),
+                CellValue::Inline(_) => None,
+            });
+            blocks::prefetch_values(pages, values.take(count))
+        });
+    }
+
     fn read(&mut self, index: usize) -> Result<SharedEntry, StoreError> {
         self.prefetch();
         let entry =
@@ -259,6 +314,32 @@ impl Tree {
 
     pub fn last_leaf(&self, pages: &impl ReadPages) -> Result<PageId, StoreError> {
         Ok(self.leaf_of(pages, |node| Ok(node.len()))?.0)
+    }
+
+    /// Prefetches up to `count` leaves from one end of a range, as far as they have the same parent. Returns their number.
+    /// Errors are left to the reads of the leaves.
+    fn prefetch_leaves(
+        &self,
+        pages: &impl ReadPages,
+        from: &KeyBoundary,
+        to: Option<&KeyBoundary>,
+        forward: bool,
+        count: usize,
+    ) -> usize {
+        let mut prefetched = 0;
+        drop(self.leaf_of(pages, |node| {
+            let first = node.before(&from.key, true)?;
+            let last = to.map_or(Ok(node.len()), |to| node.before(&to.key, to.after))?;
+            if node.place().level == 1 {
+                let (low, high) = ((last + 1).saturating_sub(count), first + count - 1);
+                let children = if forward { first..=last.min(high) } else { first.max(low)..=last };
+                let leaves = Vec::from_iter(children.filter_map(|child| node.child(child).ok()));
+                pages.prefetch(&leaves);
+                prefetched = leaves.len();
+            }
+            Ok(if forward { first } else { last })
+        }));
+        prefetched
     }
 
     /// Finds the leaf at which a scan starts: going forward, the first that may have keys after `from`, and going

@@ -157,6 +157,14 @@ impl TreeUnion {
         }
     }
 
+    /// See [`TreeCursor::reads_values`].
+    pub fn set_reads_values(&mut self, is_on: bool) {
+        match self {
+            TreeUnion::One(entries) => entries.reads_values = is_on,
+            TreeUnion::Many(trees) => trees.parts.iter_mut().for_each(|part| part.entries.reads_values = is_on),
+        }
+    }
+
     /// Takes the lowest remaining key, even if it is removed.
     pub fn next_change(&mut self, pages: &impl ReadPages) -> Result<Option<UnionChange>, StoreError> {
         match self {

@@ -475,9 +475,13 @@ impl Appender {
         for ChangedPage { before, records } in changed {
             let Some(&(last, new)) = records.last() else { continue };
             let last = &planned[last].fields;
-            // Skip pages that are being relocated, because the cleaner caches those itself.
+            // The cleaner itself caches the pages that it relocates.
             if !last.original_lsn.is_none() {
+                pages.take_joined(*before).into_iter().for_each(|joined| pages.keep_joined(new, joined));
                 continue;
+            }
+            if last.kind == RecordKind::Free {
+                pages.take_joined(*before);
             }
             pages.summaries.remove(*before);
             let Some(old) = pages.cached(*before) else { continue };
