@@ -280,9 +280,14 @@ impl Pages {
     /// Caches a version of a page under the address of its record.
     pub fn keep(&self, lsn: Lsn, cached: CachedPage) {
         if self.growth.is_due(cached.contents.memory()) {
-            self.set_cache_max(self.growth.check(self.cached_bytes(), self.cache_max()));
+            self.adapt_cache_max();
         }
         self.cache.insert(lsn, cached);
+    }
+
+    #[cold]
+    fn adapt_cache_max(&self) {
+        self.set_cache_max(self.growth.check(self.cached_bytes(), self.cache_max()));
     }
 
     pub fn evict(&self, lsn: Lsn) {

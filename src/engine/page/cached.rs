@@ -106,7 +106,7 @@ impl PageContents {
         self.unapplied.is_none()
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn into_bytes(self) -> Bytes {
         if self.is_applied() { self.bytes } else { self.to_patched() }
     }

@@ -64,6 +64,11 @@ impl EntryCursor {
         }
     }
 
+    /// The next entry, if it lies next to the last one. This is not inlined, so that it stays optimized in a program that is not.
+    fn entry_in_leaf(&mut self, end: RangeEnd) -> Option<(SmallBytes, Bytes)> {
+        self.entries.only_tree()?.next_in_leaf(end)
+    }
+
     fn entry(&mut self, end: RangeEnd) -> Result<Option<(SmallBytes, Bytes)>, StoreError> {
         self.step(end)?.map(|(key, value)| Ok((key, value_bytes(&self.pages, self.table, value)?))).transpose()
     }
@@ -169,7 +174,7 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     pub(super) fn entry(&mut self, end: RangeEnd) -> Option<Result<HeldEntry<K, V>, StoreError>> {
         let hold = |(key, value)| Ok((Held::of_key(key)?, Held::of_bytes(value)?));
         // Passing an entry up through all cursors takes longer than finding it.
-        if let Some(entry) = self.cursor.entries.only_tree().and_then(|tree| tree.next_in_leaf(end)) {
+        if let Some(entry) = self.cursor.entry_in_leaf(end) {
             return self.checked(Some(hold(entry)));
         }
         let entry = self.cursor.entry(end).transpose().map(|entry| entry.and_then(hold));
