@@ -4,7 +4,7 @@ use crate::sim::{Mode, Simulation};
 
 /// The hash of [`HASHED`] together. It changes whenever an event of these runs does. Then take the new one from the
 /// failing test, if it is the same in a debug and in a release build.
-const EXPECTED_HASH: u64 = 0x4DD7_FF1F_50E9_CF5D;
+const EXPECTED_HASH: u64 = 0xAE99_808C_4662_E8FE;
 
 /// Short runs, within the promise and beyond.
 const HASHED: [(u64, Mode); 4] = [(1, Mode::Atlas), (7, Mode::Atlas), (12, Mode::Atlas), (5, Mode::Beyond)];
