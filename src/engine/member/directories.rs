@@ -43,8 +43,11 @@ impl Directories {
         has_changed
     }
 
-    /// Finds the highest claim and the writer. Each directory is watched before it is read, so that no change is
-    /// missed.
+    /// Finds the highest claim and the writer. Each directory is watched before its locks are read, and a check that
+    /// follows a change is repeated, so that no change is missed.
+    ///
+    /// A writer takes its locks before it claims, so they are read after the claims. A claim without a writer then means that
+    /// its writer has ended, and not that it is about to commit.
     pub fn check(&self, m: &Membership) -> (u64, Option<FoundWriter>) {
         let events = self.events.clone();
         let az_locks = self.az_locks.clone();
@@ -64,7 +67,6 @@ impl Directories {
             }
             highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()))
         };
-        let locks: Vec<_> = with_short_timeout(|| each_az(free, in_az)).0.into_iter().flatten().flatten().collect();
         let claims = with_short_timeout(|| {
             m.workers.each(m.follower.claimable, |_, dir| {
                 // Reopen the slot's directory: it may have been replaced, and removed files keep their space while they
@@ -73,6 +75,7 @@ impl Directories {
                 highest_claim(dir)
             })
         });
+        let locks: Vec<_> = with_short_timeout(|| each_az(free, in_az)).0.into_iter().flatten().flatten().collect();
         let writer =
             locks.iter().max_by_key(|(epoch, text, _)| (*epoch, text.is_some())).map(|(epoch, text, _)| FoundWriter {
                 epoch: *epoch,
